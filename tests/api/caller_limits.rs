@@ -70,7 +70,9 @@ async fn only_a_trusted_proxy_tells_visitors_apart() {
 async fn a_loop_pauses_only_that_function_for_its_caller_even_below_the_fuel_of_a_call() {
     let (cluster, issuer) = start_with(1, &["--request-timeout-ms=60000"]).await;
     let (node, ann) = (cluster.client(1), issuer.bearer(1, json!({})));
-    let refused = exhaust(&node, &[], "notes/commands/spin").await;
+    // On a busy host, a lone caller repays the fuel of a loop while it waits for the answer.
+    let spin = || exhaust(&node, &[], "notes/commands/spin");
+    let (refused, _) = tokio::join!(spin(), spin());
     assert_contains!(refused.text(), "more fuel");
     let work = async |headers: &[(&str, &str)]| {
         let path = "/machines/notes/commands/work";

@@ -119,6 +119,7 @@ async fn a_stranger_learns_nothing_and_changes_nothing() {
             "/stats",
             "/servers",
             "/history",
+            "/sizes",
             "/fsm",
             "/machines",
             "/machines/main",

@@ -44,7 +44,7 @@ pub(crate) fn section<'a>(page: &'a str, title: &str) -> &'a str {
 }
 
 /// The first block of a page in this language.
-fn code<'a>(page: &'a str, language: &str) -> &'a str {
+pub(crate) fn code<'a>(page: &'a str, language: &str) -> &'a str {
     let mut blocks = page.split("```");
     blocks
         .find_map(|block| block.strip_prefix(language))

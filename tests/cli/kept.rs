@@ -29,7 +29,8 @@ async fn a_removed_service_comes_back_with_its_rows_timers_and_origins() {
     let id = kept_id(&told);
     for listing in ["machine ls", "status", "top --times 1"] {
         let listed = root(listing).await;
-        assert!(!listed.contains("seats"), "{listed}");
+        // `top` also lists the routes of recent requests.
+        assert!(!listed.replace("/seats", "").contains("seats"), "{listed}");
     }
     assert_eq!(
         kept_id(&root("machine rm seats").await),

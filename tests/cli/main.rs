@@ -3,6 +3,7 @@
 mod answers;
 mod archive;
 mod browse;
+mod debugging;
 mod documents;
 mod end_users;
 mod flags;

@@ -6,10 +6,10 @@ use serde_json::json;
 
 use super::*;
 
-const WILD: &str = include_str!("../guests/wild.ts");
+pub(crate) const WILD: &str = include_str!("../guests/wild.ts");
 
 /// Runs a script in the folder of the cluster, and returns all its output. The script can call `fails COMMAND`.
-async fn script(cluster: &Cluster, text: &str) -> String {
+pub(crate) async fn script(cluster: &Cluster, text: &str) -> String {
     let text = format!(
         "exec 2>&1; fails() {{ if \"$@\"; then echo \"has not failed: $*\"; exit 9; fi; }}\n{text}"
     );

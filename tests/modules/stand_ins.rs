@@ -62,7 +62,7 @@ async fn a_denied_call_points_to_outboxes_in_the_log_of_its_machine() {
     let (_cluster, client) = Cluster::single(&[]).await;
     client.add_guest("a", "rkv-wasi").await;
     let refused = client.post("/machines/a/apply", "http").await.problem(422);
-    assert_contains!(refused.detail, "WASI", "logs");
+    assert_contains!(refused.detail, "WASI", "rkv machine replay a");
     let log = client.get("/machines/a/log").await.expect(200);
     assert_contains!(log.text(), "wasi:http/types", "outbox", "rkv_wasi::run");
 }

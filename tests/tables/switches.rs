@@ -60,7 +60,10 @@ async fn an_overflow_traps_and_a_query_of_an_idle_service_sees_the_time_pass() {
     let (mut cluster, client) = start(2, &[]).await;
     activate(&client, "rkv-seats-0").await.expect(200);
     let trap = command(&client, "subtract", json!({ "from": 100, "amount": 101 })).await;
-    assert_contains!(trap.problem(422).detail, "`rkv machine logs`");
+    assert_contains!(
+        trap.problem(422).detail,
+        "`rkv machine replay seats --index "
+    );
 
     let follower = cluster.follower().await;
     let follower = cluster.client(follower);

@@ -61,7 +61,7 @@ pub struct RuleOutcome {
     pub changed: bool,
     /// The rule as it is now. Null after a removal.
     pub rule: Option<Rule>,
-    /// What the dry run has found among the first existing keys.
+    /// The findings of the dry run among the first existing keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dry_run: Option<Violations>,
 }

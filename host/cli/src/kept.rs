@@ -79,7 +79,7 @@ async fn export(client: &Client, args: &KeptExport) -> anyhow::Result<()> {
         let listing = client.kept_listing(&id, args.prefix.as_deref().unwrap_or_default());
         transfer::print_kept(client, listing.await?).await
     } else {
-        // For a module without tables, the node names the other ways to read the state.
+        // For a memory machine, the node names the other ways to read the state.
         let rows = client.export_kept_rows(&id, args.table.as_deref()).await?;
         machine::print_export(rows, args.format).await
     }

@@ -32,7 +32,7 @@ use cluster::{backup, ca, checks, status, top};
 use common::connection::Connection;
 use common::context;
 use common::output::{self, Output, while_read};
-use keys::{bench, browse, lease, transfer};
+use keys::{bench, browse, lease, sizes, transfer};
 use users::{end_users, roles};
 
 /// The exit code when the reader of the output has closed the pipe. Shells report the same code for SIGPIPE.
@@ -132,6 +132,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
             keys::delete(&client, output, keys, prefix, yes).await
         }
         Command::Ls(list) => browse::list(&client, output, list).await,
+        Command::Du(du) => sizes::run(&client, output, &du).await,
         Command::Find(find) => browse::find(&client, output, find).await,
         Command::History { key } => browse::history(&client, output, &key).await,
         Command::Compact { revision } => keys::compact(&client, output, revision).await,

@@ -9,7 +9,7 @@ use rkv_client::Client;
 use rkv_client::rules::{Rule, RuleChange, RuleOutcome, Violation, Violations};
 
 use crate::args::{self, edits};
-use crate::common::output::{Output, say, shown, warn};
+use crate::common::output::{Output, say, setting, shown, warn};
 use crate::module::component::Component;
 use crate::module::uploads::{
     Uploaded, advise_repeating, id_in, is_unknown, noting_delay, undo_upload, upload,
@@ -200,14 +200,6 @@ fn state_of(rule: &Rule) -> String {
 }
 
 fn line(rule: &Rule) -> String {
-    let setting = |(name, value): (&String, &String)| {
-        let rest = if value.chars().nth(SHOWN_CHARS).is_some() {
-            "..."
-        } else {
-            ""
-        };
-        format!("{name}={value:.SHOWN_CHARS$}{rest}")
-    };
     let module = rule
         .ready
         .clone()
@@ -215,14 +207,13 @@ fn line(rule: &Rule) -> String {
     let settings = rule
         .settings
         .iter()
-        .map(setting)
+        .map(|(name, value)| setting(name, value, SHOWN_CHARS))
         .collect::<Vec<_>>()
         .join(" ");
-    let [name, prefix, module, settings, user] = [
+    let [name, prefix, module, user] = [
         &rule.name,
         &rule.prefix,
         &module,
-        &settings,
         rule.user.as_deref().unwrap_or("-"),
     ]
     .map(|text: &str| shown(text.as_bytes()));
@@ -257,9 +248,9 @@ fn details(rule: &Rule) -> String {
             .filter_map(|(label, text)| Some(format!("{label}\t{}", shown(text?.as_bytes())))),
     );
     lines.extend(
-        rule.settings.iter().map(|(name, value)| {
-            format!("setting\t{}", shown(format!("{name}={value}").as_bytes()))
-        }),
+        rule.settings
+            .iter()
+            .map(|(name, value)| format!("setting\t{}", setting(name, value, usize::MAX))),
     );
     lines.join("\n")
 }

@@ -2,6 +2,7 @@
 //!
 //! Folders and searches leave out the keys that the user may not read.
 
+pub use rkv_api::store::{FolderSize, SizePage};
 use rkv_api::store::{KeyCount, KeyPage, StoreHistory};
 use serde::{Deserialize, Serialize};
 
@@ -127,6 +128,28 @@ pub struct History {
 }
 
 impl Client {
+    /// A page of the sizes of the folders directly below a prefix. `after` is the cursor of the page before.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn sizes(
+        &self,
+        prefix: &str,
+        delimiter: &str,
+        after: Option<&[u8]>,
+    ) -> Result<SizePage, Error> {
+        let [prefix, delimiter, after] = [
+            prefix.as_bytes(),
+            delimiter.as_bytes(),
+            after.unwrap_or_default(),
+        ]
+        .map(crate::keys::encoded_bytes);
+        self.get_json(&format!(
+            "/sizes?prefix={prefix}&delimiter={delimiter}&after={after}"
+        ))
+        .await
+    }
+
     /// Fetches a page of a folder or a search: the first page, or the one at the [`cursor`](Page::cursor) of the
     /// previous page.
     ///

@@ -32,6 +32,7 @@ mod call;
 pub mod cluster;
 mod commands;
 mod compiling;
+pub mod debugging;
 pub mod end_users;
 mod error;
 mod failure;
@@ -108,7 +109,7 @@ pub struct Client {
     machine: Option<Arc<str>>,
     /// The end user for whom the client acts.
     subject: Option<Arc<str>>,
-    /// What the client adds to each switch.
+    /// The settings that the client adds to each switch.
     extras: Arc<switch::Extras>,
     callbacks: remedy::Callbacks,
 }

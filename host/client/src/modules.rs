@@ -82,6 +82,9 @@ pub struct Trial {
     /// For a module that is neither a service nor a store: the comparison on `queries` and on `timers`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub probes: Vec<FunctionReport>,
+    /// The machine's recent failures, run again with the new module.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recent_failures: Vec<crate::debugging::RetriedFailure>,
     /// The trial of a module that speaks the store's protocol.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<StoreReport>,

@@ -331,7 +331,7 @@ impl Client {
         self.operate(Method::POST, &target, Bytes::new()).await
     }
 
-    /// The schema, the rows and the counters of the service at one moment, or those of one table.
+    /// The schema, the rows and the counters of the service at one moment, or those of one table. For another stored machine: its raw pairs.
     ///
     /// # Errors
     /// See [`Error`].

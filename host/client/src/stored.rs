@@ -2,11 +2,13 @@
 
 pub use rkv_api::machines::MapSize;
 use rkv_api::machines::PairPage;
+use rkv_api::machines::pairs::EditedPairs;
+pub use rkv_api::machines::pairs::{PairEdit, PairEdits};
 use rkv_api::text::{Key, Value};
 use serde::Serialize;
 
 use crate::call::Repeat;
-use crate::keys::encoded_bytes;
+use crate::keys::{encoded_bytes, to_json};
 use crate::machine::Module;
 use crate::switch::{Activated, Options};
 use crate::transport::Call;
@@ -63,6 +65,16 @@ impl Client {
             value: pair.value.into(),
         });
         Ok((pairs.collect(), more))
+    }
+
+    /// Changes raw pairs of this client's machine in one transaction, and returns the number of its pairs. Needs the role root.
+    ///
+    /// # Errors
+    /// See [`Error`]. The refusal has the code 10 if a pair does not have the expected value.
+    pub async fn edit_pairs(&self, edits: &PairEdits) -> Result<u64, Error> {
+        let call = Call::post(self.route("state"), to_json(edits)).once();
+        let EditedPairs { pairs } = self.call(call, Repeat::Safe).await?.json()?;
+        Ok(pairs)
     }
 
     /// Uploads the key-value store that is bundled with the leader's rkvd, like [`upload`](Self::upload).

@@ -97,6 +97,7 @@ fn run_fsm_tool(tool: FsmTool) -> anyhow::Result<ExitCode> {
             telemetry::warn(telemetry::doubt(&log).as_slice());
             return Ok(check::run(&options, &mut io::stdout())?);
         }
+        FsmTool::Test(options) => return Ok(check::calls::test(&options, &mut io::stdout())?),
         FsmTool::Precompile { folder, module } => precompile(&folder, &module)?,
         FsmTool::Compile { cache } => rkv_wasm::compile_input(cache)?,
     }

@@ -11,12 +11,13 @@
 //! | `kv`, `admin`, `streams` | the key-value store, cluster administration, the end of long-lived responses |
 //! | `machines` | commands, queries and events of any machine |
 //! | `access` | identifies callers. `access/authorize.rs` checks their rights |
-//! | `audit` | the audit log |
+//! | `audit`, `activity` | the audit log, and a sample of the recent requests |
 //! | `request` | bodies, errors and TLS, for both protocols |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]
 
 mod access;
+mod activity;
 mod admin;
 mod audit;
 mod authority_header;

@@ -6,6 +6,7 @@ use rkv_switch::Switches;
 use tokio_util::sync::CancellationToken;
 
 use crate::access::Access;
+use crate::activity::Sampler;
 use crate::request::body::MAX_BODIES_BYTES;
 use crate::request::{BodyReader, Listeners};
 use crate::settings::Settings;
@@ -24,6 +25,7 @@ pub(crate) struct Parts {
     pub(crate) bodies: Arc<BodyReader>,
     pub(crate) listeners: Listeners,
     pub(crate) streams: Streams,
+    pub(crate) sampler: Arc<Sampler>,
 }
 
 impl Parts {
@@ -70,6 +72,7 @@ impl Parts {
             admin,
             bodies: Arc::new(BodyReader::new(limits.body_timeout, MAX_BODIES_BYTES)),
             listeners,
+            sampler: Arc::default(),
         }
     }
 }

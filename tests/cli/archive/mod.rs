@@ -7,6 +7,7 @@ mod hardship;
 mod history;
 mod life;
 mod mending;
+mod raw_pairs;
 mod s3;
 mod sample;
 

@@ -123,7 +123,7 @@ async fn a_pending_timer_is_tried_and_calls_outlast_ticks_snapshots_restarts_and
     let told = shop.ship(("row.cents", "rwo.cents"), &[], 1).await;
     assert_contains!(
         told,
-        "1 earlier commands again",
+        "1 earlier command again",
         "orders.due: 1 call, 1 differs, 1 now throws",
         "rwo"
     );

@@ -1,4 +1,4 @@
-//! What a rule can read and write.
+//! The data that a rule can read and write.
 
 use crate::stored::{Map, Span};
 

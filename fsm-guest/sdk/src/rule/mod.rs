@@ -56,7 +56,7 @@ pub trait Rule: Sized + 'static {
     ///
     /// # Errors
     ///
-    /// What is wrong with the settings. A setting that this function has not taken is an error too.
+    /// Returns a message if the settings are invalid. A setting that this function has not taken is an error too.
     fn start(settings: &mut Settings) -> Result<Self, String>;
 
     /// Judges a change. Write private pairs before refusing: they stay if the change stays.

@@ -1,5 +1,7 @@
 //! Members, health and statistics.
 
+pub mod activity;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

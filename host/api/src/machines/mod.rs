@@ -2,8 +2,10 @@
 //!
 //! A type parameter lets `rkv-client` read a part of a body as a narrower type. The default is what a node writes.
 
+pub mod failures;
 mod modules;
 mod overview;
+pub mod pairs;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -75,6 +75,9 @@ pub struct Activation {
     /// Whether the nodes keep the module's state on disk.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stored: bool,
+    /// The hash of the module's sources, if `rkv` has recorded one and the node has compiled the module.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
 }
 
 /// The limits of an active module.

@@ -39,6 +39,9 @@ pub struct Problem {
     /// The present revision of the key, 0 if it does not exist.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
+    /// The log index of a command that has trapped or thrown, for a replay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub index: Option<u64>,
     /// The module's own reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<Failure>,

@@ -194,3 +194,25 @@ pub struct LeasePage {
     /// Whether another page follows.
     pub more: bool,
 }
+
+/// A page of `GET /sizes`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SizePage {
+    /// The folders in the order of their names. The prefix itself stands for the keys in no folder. A folder can be on several pages: add its numbers.
+    pub folders: Vec<FolderSize>,
+    /// The `after` of the next page. Absent on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cursor: Option<Key>,
+}
+
+/// The keys in a folder, at any depth.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FolderSize {
+    /// The folder, with the delimiter at its end.
+    #[serde(flatten)]
+    pub folder: Key,
+    /// The number of keys.
+    pub keys: u64,
+    /// The bytes of these keys and their values, without the history.
+    pub bytes: u64,
+}

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::StoreReport;
+use crate::machines::failures::RetriedFailure;
 use crate::problem::Remedy;
 use crate::services::Outlook;
 
@@ -40,6 +41,9 @@ pub struct DryRunReport {
     /// For a plain module: the comparison on the recent queries, and on the next timers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub probes: Vec<FunctionReport>,
+    /// The machine's recent failures, run again with the new module.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub recent_failures: Vec<RetriedFailure>,
     /// The trial of a module that speaks the store's protocol.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store: Option<StoreReport>,

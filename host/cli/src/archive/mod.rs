@@ -10,9 +10,10 @@ use std::io::Read;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use rkv_archive::{Moment, Place, now_ms};
 use rkv_client::Client;
+use rkv_client::debugging::Replay;
 use serde_json::json;
 
 use crate::args::{Archive, Past};
@@ -22,7 +23,7 @@ use crate::common::output::{Output, shown, warn};
 use crate::common::progress::during;
 use crate::common::secret::is_stdout;
 use crate::{Misuse, Outcome};
-pub(crate) use replay::Reading;
+pub(crate) use replay::{Call, Reading};
 use replay::{Function, Job, Product, Reached};
 use status::point_json;
 
@@ -101,6 +102,22 @@ pub(crate) async fn read(
     }
     tell(&reached);
     Ok(())
+}
+
+/// Replays an archive up to a command, and reports all that this command does.
+pub(crate) async fn replay_call(place: &str, call: Call<'_>) -> anyhow::Result<Replay> {
+    let (place, mut report) = (Place::open(place, false)?, None);
+    let job = Job {
+        moment: Moment::Index(call.index),
+        product: Product::Call(call),
+        instead: None,
+    };
+    let take = |line: &str| {
+        report = Some(serde_json::from_str(line)?);
+        Ok(())
+    };
+    in_workspace(async |folder| replay::to_moment(&place, folder, &job, take).await).await?;
+    report.context("rkvd is of another release than rkv: install both of the same")
 }
 
 fn reader_of_backup(backup: &Path, reading: Reading<'_>, folder: &Path) -> std::process::Command {

@@ -31,6 +31,16 @@ pub(crate) enum Reading<'a> {
     },
 }
 
+/// A command that is to run again.
+#[derive(Clone, Copy)]
+pub(crate) struct Call<'a> {
+    pub(crate) machine: &'a str,
+    pub(crate) index: u64,
+    /// A component that runs the command instead of the recorded module, and the rule that it replaces.
+    pub(crate) module: Option<&'a Path>,
+    pub(crate) rule: Option<&'a str>,
+}
+
 /// The result of a replay.
 #[derive(Clone, Copy)]
 pub(super) enum Product<'a> {
@@ -40,6 +50,8 @@ pub(super) enum Product<'a> {
     Changes(Moment),
     /// The lines of an export. Only the commands of that machine are replayed.
     Export(Reading<'a>),
+    /// One line with the report of a command.
+    Call(Call<'a>),
 }
 
 pub(super) struct Job<'a> {
@@ -115,9 +127,16 @@ pub(super) async fn to_moment(
     job: &Job<'_>,
     mut listed: impl FnMut(&str) -> anyhow::Result<()>,
 ) -> anyhow::Result<Reached> {
-    if let Some(instead) = job.instead {
-        let component = Component::of(&instead.source)?;
-        fs::copy(component.path(), folder.join("module")).with_context(|| no_room(folder))?;
+    let instead = job
+        .instead
+        .map(|instead| Component::of(&instead.source))
+        .transpose()?;
+    let module = match job.product {
+        Product::Call(call) => call.module,
+        _ => instead.as_ref().map(Component::path),
+    };
+    if let Some(module) = module {
+        fs::copy(module, folder.join("module")).with_context(|| no_room(folder))?;
     }
     let mut catalog = during("listing the archive", place.catalog()).await?;
     // An earlier base, or the segments of a second archiver, may lead around a damaged object.
@@ -152,7 +171,9 @@ pub(super) async fn along(
     };
     let mut base = way.base_for(match job.product {
         // A base has the entry at its index already.
-        Product::Changes(Moment::Index(first)) => Moment::Index(first.saturating_sub(1)),
+        Product::Changes(Moment::Index(first)) | Product::Call(Call { index: first, .. }) => {
+            Moment::Index(first.saturating_sub(1))
+        }
         Product::Changes(since) => since,
         Product::Backup | Product::Export(_) => job.moment,
     });
@@ -193,6 +214,9 @@ fn command(folder: &Path, job: &Job<'_>, is_oldest: bool) -> Command {
     match job.product {
         Product::Backup => command.arg("--backup"),
         Product::Changes(since) => command.arg(flag("list-since", since)),
+        Product::Call(call) => command
+            .arg(format!("--call={}", call.machine))
+            .args(call.rule.map(|rule| format!("--rule={rule}"))),
         Product::Export(Reading::Keys(prefix)) => command.arg(format!("--keys={prefix}")),
         Product::Export(Reading::Rows { machine, table }) => command
             .arg(format!("--rows={machine}"))

@@ -79,7 +79,7 @@ pub(crate) struct Import {
     /// The format of the file [default: from its name and content]
     #[arg(long)]
     pub(crate) format: Option<Format>,
-    /// First delete all rows of the tables in the file. The service refuses all calls until the import ends
+    /// First delete all rows of the tables in the file, or all raw pairs. The machine refuses all calls until the import ends
     #[arg(long)]
     pub(crate) replace: bool,
     /// Leave out this column or field. For an export, write TABLE or TABLE.FIELD. Can be repeated
@@ -115,6 +115,9 @@ pub(crate) struct Repair {
     /// Only print the differences
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Write raw pairs although others have been changed since. That can leave an index of the module inconsistent
+    #[arg(long)]
+    pub(crate) partial: bool,
     /// Go on although the counters of the exports differ
     #[arg(long)]
     pub(crate) ignore_counters: bool,

@@ -9,6 +9,16 @@ use clap::{Subcommand, ValueEnum};
 use super::duration;
 
 #[derive(Debug, clap::Args)]
+pub(crate) struct Du {
+    /// The folder, such as `config/` [default: all keys]
+    #[arg(default_value = "", hide_default_value = true)]
+    pub(crate) prefix: String,
+    /// The text that ends the name of a folder
+    #[arg(long, value_name = "TEXT", default_value = "/")]
+    pub(crate) delimiter: String,
+}
+
+#[derive(Debug, clap::Args)]
 pub(crate) struct Put {
     /// The key
     pub(crate) key: String,

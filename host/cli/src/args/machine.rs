@@ -7,10 +7,10 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::data;
 use super::end_users::Origins;
 use super::relay::Relay;
 use super::switch::{Activate, Add, Configure, DryRun, Rollback, Ship};
+use super::{data, debugging};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Machine {
@@ -78,13 +78,15 @@ pub(crate) enum Machine {
     /// Exits with 3 if there is no such row.
     Delete(Named<data::Delete>),
     /// Print all rows and counters of a service at one moment, as lines of JSON or as CSV
+    ///
+    /// For a stored machine without tables, prints its raw pairs.
     Export(Named<data::Export>),
-    /// Add or replace the rows in a file
+    /// Add or replace the rows or raw pairs in a file
     ///
     /// Checks the whole file before it writes anything. No timer runs during the import. An import that was interrupted
     /// can be repeated.
     Import(Named<data::Import>),
-    /// Correct the rows that differ between two exports, unless they have been changed since
+    /// Correct the rows or raw pairs that differ between two exports, unless they have been changed since
     ///
     /// Prints a line of JSON for each such row. Exits with 4 if some rows need a correction by hand. Can be repeated.
     Repair(Named<data::Repair>),
@@ -92,7 +94,7 @@ pub(crate) enum Machine {
     ///
     /// Exits with 4 if a fault remains.
     Verify(Named<data::Verify>),
-    /// Run the timers and jobs of a service that have failed again, and end an interrupted import
+    /// Run the timers and jobs that have failed again, and end an interrupted import or repair
     Retry(Name),
     /// Set the last number that a counter of a service has given out
     Counter(Named<data::Counter>),
@@ -106,6 +108,14 @@ pub(crate) enum Machine {
     Events(Named<Events>),
     /// Print the messages that a machine's module has logged on one node, including panics
     Logs(Named<Logs>),
+    /// Print the recent calls that have trapped or thrown, with their inputs and stacks
+    ///
+    /// Failures at the same place are grouped. For rules, name the machine `main`. Needs the role root.
+    Failures(Named<debugging::Failures>),
+    /// Run one earlier call again on a copy of the state that it saw, and print its reads, writes, log and fuel
+    ///
+    /// Changes nothing. Exits with 4 if the call traps or throws. Needs the role root.
+    Replay(Named<debugging::Replay>),
     /// Remove a machine. Its state is kept for a week, and its module stays uploaded
     Rm(Named<Discard>),
 }

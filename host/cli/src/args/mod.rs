@@ -4,6 +4,7 @@ mod archive;
 mod ca;
 mod cluster;
 pub(crate) mod data;
+pub(crate) mod debugging;
 mod end_users;
 mod help;
 mod kept;
@@ -31,14 +32,15 @@ pub(crate) use ca::Ca;
 pub(crate) use cluster::{Node, Upgrade};
 pub(crate) use end_users::{Issuer, NewIssuer, Origins};
 pub(crate) use kept::{Kept, KeptExport};
-pub(crate) use keys::{Bench, Find, Hold, Lease, List, Put, Within};
+pub(crate) use keys::{Bench, Du, Find, Hold, Lease, List, Put, Within};
 pub(crate) use machine::{Call, Discard, Machine, Named, Request};
 pub(crate) use module::Module;
 pub(crate) use relay::Relay;
 pub(crate) use rule::Rule;
 pub(crate) use settings::edits;
 pub(crate) use switch::{
-    Activate, Add, Configure, Consent, LimitFlags, LocalCheck, Replace, Rollback, Setup, Ship,
+    Activate, Add, Configure, Consent, DryRun, LimitFlags, LocalCheck, Replace, Rollback, Setup,
+    Ship,
 };
 pub(crate) use transfer::{Export, Import};
 pub(crate) use users::{Grant, NewUser, Role, Switch, Token, User};
@@ -162,6 +164,10 @@ pub(crate) enum Command {
     },
     /// List keys
     Ls(List),
+    /// Print the keys and bytes of each folder, the largest last
+    ///
+    /// Counts keys and values without their history, and skips keys that you may not read.
+    Du(Du),
     /// List the keys whose names or values contain a text
     ///
     /// The search runs on the node, and skips keys that you may not read. Exits with 3 if nothing is found.
@@ -241,6 +247,8 @@ pub(crate) enum Command {
         checks: bool,
     },
     /// Show the activity of each node, refreshed periodically
+    ///
+    /// Root also sees the latency, the busiest callers, key prefixes and routes, and the requests that took 100 ms or more.
     Top {
         /// Time between refreshes
         #[arg(long, value_parser = duration, value_name = "TIME", default_value = "1s")]

@@ -25,6 +25,15 @@ pub(crate) enum Module {
         /// Create a copy of the bundled key-value store that you can change, for the machine `main`
         #[arg(long, conflicts_with_all = ["memory", "ts"])]
         store: bool,
+        /// Create a stored machine in Python, for componentize-py
+        #[arg(long, conflicts_with_all = ["sdk", "memory", "ts", "rule", "store", "js", "go"])]
+        python: bool,
+        /// Create a stored machine in JavaScript, for jco
+        #[arg(long, conflicts_with_all = ["sdk", "memory", "ts", "rule", "store", "go"])]
+        js: bool,
+        /// Create a stored machine in Go
+        #[arg(long, conflicts_with_all = ["sdk", "memory", "ts", "rule", "store"])]
+        go: bool,
     },
     /// Build a script or a folder, and print the path of the component
     Build {
@@ -59,14 +68,18 @@ pub(crate) enum Module {
     },
     /// List the uploaded modules
     Ls,
-    /// Run the tests of a service, without a node
+    /// Run the tests of a module, without a node
     ///
-    /// Runs the files whose names end in .test.ts or .test.js, or `cargo test` in a folder with Cargo.toml. Exits with 1 if a
-    /// test fails.
+    /// Runs the files whose names end in .calls, .test.ts or .test.js, and `cargo test` in a folder with Cargo.toml. A file of calls has
+    /// lines such as `call MESSAGE`, `query MESSAGE`, `answer TEXT`, `refused CODE` and `wait 1h`, and needs rkvd on this machine. Exits
+    /// with 1 if a test fails.
     Test {
-        /// A folder, a test file, or a script that has a test file beside it
+        /// A folder, a test file, a script that has a test file beside it, or any module
         #[arg(default_value = ".")]
         source: PathBuf,
+        /// Run only these files of calls
+        #[arg(value_name = "CALLS")]
+        files: Vec<PathBuf>,
     },
     /// Write the interfaces of modules into a folder, for the tools of any language
     ///

@@ -1,5 +1,6 @@
 //! `rkv node`, `leader`, `upgrade` and `api`.
 
+mod activity;
 pub(crate) mod backup;
 pub(crate) mod ca;
 pub(crate) mod checks;
@@ -8,11 +9,13 @@ pub(crate) mod top;
 
 use std::io::{self, Write};
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use futures::future::join_all;
 use rkv_api::cluster::Upgrade;
-use rkv_client::Client;
 use rkv_client::machines::MAIN;
+use rkv_client::{Client, Error};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -22,6 +25,9 @@ use crate::common::output::{Output, ask_on_terminal};
 use crate::common::secret::{SecretFile, is_stdout};
 use crate::common::stats::Cluster;
 use crate::machine::switch::Target;
+
+/// How long one member may take when all are asked.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The library's member with its name. A new field there would break programs that build or match that struct.
 #[derive(Debug, Serialize, Deserialize)]
@@ -34,6 +40,32 @@ pub(crate) struct Member {
 
 pub(crate) async fn list(client: &Client) -> anyhow::Result<Vec<Member>> {
     Ok(client.get_json("/servers").await?)
+}
+
+/// Asks each member at once. Returns the answers, and the members without one. Fails if no member answers.
+pub(crate) async fn ask_each<T>(
+    client: &Client,
+    ask: impl AsyncFn(&Client, u64) -> Result<T, Error>,
+) -> anyhow::Result<(Vec<T>, Vec<u64>)> {
+    let (members, once) = (
+        list(client).await?,
+        client.with_timeout(MEMBER_TIMEOUT).single_round(),
+    );
+    let answers = join_all(members.iter().map(|member| ask(&once, member.node.id))).await;
+    let (mut answered, mut silent, mut failure) = (Vec::new(), Vec::new(), None);
+    for (member, answer) in members.iter().zip(answers) {
+        match answer {
+            Ok(answer) => answered.push(answer),
+            Err(error) => {
+                silent.push(member.node.id);
+                failure.get_or_insert(error);
+            }
+        }
+    }
+    match failure.filter(|_| answered.is_empty()) {
+        Some(error) => Err(error.into()),
+        None => Ok((answered, silent)),
+    }
 }
 
 pub(crate) async fn finish_upgrade(

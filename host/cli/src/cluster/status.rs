@@ -138,10 +138,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Outco
             text(&active["name"]),
             text(&active["version"])
         ));
-        // For a healthy cluster with one machine, scripts rely on the line above being the last.
-        if usage.len() > 1 || !warnings.is_empty() {
-            lines.extend(usage.iter().map(Usage::line));
-        }
+        lines.extend(usage.iter().map(Usage::line));
         lines.extend(stats.awaits_finish().then(|| UNFINISHED.to_owned()));
         lines.extend(warnings.iter().map(|warning| warning_line(warning)));
         lines.join("\n")

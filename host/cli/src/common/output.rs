@@ -118,6 +118,18 @@ pub(crate) fn shown(bytes: &[u8]) -> String {
     text
 }
 
+/// Like [`shown`], for a text that the node has escaped already.
+pub(crate) fn escaped(text: &str) -> String {
+    shown(text.as_bytes()).replace("\\\\", "\\")
+}
+
+/// A setting as `NAME=VALUE`, safe to print. A value of more than `max_chars` is cut.
+pub(crate) fn setting(name: &str, value: &str, max_chars: usize) -> String {
+    let end = value.char_indices().nth(max_chars).map(|(end, _)| end);
+    let value = end.map_or_else(|| value.to_owned(), |end| format!("{}...", &value[..end]));
+    shown(format!("{name}={value}").as_bytes())
+}
+
 /// Asks for confirmation. Returns `false` if standard input is not a terminal.
 pub(crate) fn confirm(question: &str) -> io::Result<bool> {
     if !io::stdin().is_terminal() {

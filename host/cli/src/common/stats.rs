@@ -5,7 +5,7 @@ use std::iter;
 
 use rkv_api::cluster::Outage;
 use rkv_client::machines::MAIN;
-use rkv_client::status::Server;
+use rkv_client::status::{Resources, Server};
 use rkv_client::stored::MapSize;
 use rkv_client::{Client, Error};
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,8 @@ pub(crate) struct Stats {
     receiving: Option<Receiving>,
     #[serde(skip_serializing)]
     server: Option<Server>,
+    #[serde(default)]
+    pub(crate) resources: Option<Resources>,
     log_version: u32,
     newest_log_version: u32,
 }

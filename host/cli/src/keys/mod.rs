@@ -3,6 +3,7 @@
 pub(crate) mod bench;
 pub(crate) mod browse;
 pub(crate) mod lease;
+pub(crate) mod sizes;
 pub(crate) mod transfer;
 
 use std::collections::BTreeSet;

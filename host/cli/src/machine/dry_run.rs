@@ -1,12 +1,17 @@
-//! The result of a dry run as text.
+//! `rkv machine dry-run`, and the result of a dry run as text.
 
+use rkv_client::Client;
+use rkv_client::debugging::{Ending, RetriedFailure};
 use rkv_client::machine::{
     Difference, Example, FunctionReport, Replay, StoreReport, Trial, WayBack,
 };
 use rkv_client::tables::Outlook;
 
+use super::advice::Advice;
 use super::tables;
-use crate::common::output::shown;
+use crate::Outcome;
+use crate::args::DryRun;
+use crate::common::output::{Output, escaped, shown};
 
 /// How many characters of a differing result are shown.
 const MAX_SHOWN: usize = 60;
@@ -19,6 +24,25 @@ const PAIRS_CHANGED: &str = "the module changes pairs when it adopts the map, un
                              changed, raise `schema`";
 const PAIRS_DIFFER: &str = "the same commands write other pairs, under the same schema. If their format has changed, the \
                             present pairs are misread: raise `schema` and convert them in `adopt`";
+
+pub(super) async fn run(
+    client: &Client,
+    output: Output,
+    name: &str,
+    args: &DryRun,
+) -> anyhow::Result<Outcome> {
+    let client = client
+        .machine(name)
+        .with_extras(args.settings.extras(None)?);
+    let client = Advice::for_activation(name).attach(&client);
+    let tried = client.trial_with(&args.module, args.options()).await?;
+    output.print(&tried, report)?;
+    Ok(if tried.dry_run.accepted {
+        Outcome::Done
+    } else {
+        Outcome::NotMet
+    })
+}
 const REFUSALS_CHANGE_STATE: &str = "commands that the module refuses change its state, and that is not undone. Check a \
                                      command before the first change";
 
@@ -83,11 +107,6 @@ pub(super) fn report(tried: &Trial) -> String {
     lines.join("\n")
 }
 
-/// A text that the node has escaped already.
-fn escaped(text: &str) -> String {
-    shown(text.as_bytes()).replace("\\\\", "\\")
-}
-
 /// One line for each change that the dry run found in tables, command results or the state.
 pub(crate) fn findings(tried: &Trial) -> Vec<String> {
     let (changed, differs) = if tried.stored {
@@ -112,11 +131,26 @@ pub(crate) fn findings(tried: &Trial) -> Vec<String> {
     of_tables
         .chain(of_commands)
         .chain(tried.probes.iter().flat_map(function_with_example))
+        .chain(tried.recent_failures.iter().map(retried))
         .chain(tried.store.iter().flat_map(store))
         .chain(tried.way_back.iter().map(|report| way_back(report, tried)))
         .chain(warnings)
         .chain(not_looked)
         .collect()
+}
+
+fn retried(failure: &RetriedFailure) -> String {
+    let now = match failure.ending {
+        Some(Ending::Succeeded) => "now succeeds",
+        Some(Ending::Refused) => "is now refused",
+        Some(Ending::Failed) => "still fails",
+        None => "was not tried",
+    };
+    format!(
+        "the failure of {} at index {} {now}",
+        shown(failure.function.as_bytes()),
+        failure.index
+    )
 }
 
 /// The parts that work are only counted. Parts with the same finding share a line.
@@ -192,8 +226,11 @@ fn replay(replay: &Replay, functions: &[FunctionReport]) -> Vec<String> {
     let mut lines = Vec::new();
     if replay.commands > 0 {
         lines.push(format!(
-            "{} earlier commands again: {found}, in {} ms instead of {} ms",
-            replay.commands, replay.new_ms, replay.old_ms
+            "{} earlier command{} again: {found}, in {} ms instead of {} ms",
+            replay.commands,
+            if replay.commands == 1 { "" } else { "s" },
+            replay.new_ms,
+            replay.old_ms
         ));
     }
     let mut functions: Vec<_> = functions.iter().collect();

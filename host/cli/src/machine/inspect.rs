@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::report::end_of;
-use crate::common::output::{Output, shown};
+use crate::common::output::{Output, setting, shown};
 use crate::common::stats::room;
 
 /// Pairs per request.
@@ -80,15 +80,13 @@ fn status_lines(overview: &Overview) -> Vec<String> {
     }];
     let settings = overview.active.iter().flat_map(|active| &active.settings);
     lines.extend(
-        settings.map(|(name, value)| {
-            format!("setting\t{}", shown(format!("{name}={value}").as_bytes()))
-        }),
+        settings.map(|(name, value)| format!("setting\t{}", setting(name, value, usize::MAX))),
     );
     for earlier in overview.history.iter().rev() {
         let settings = earlier
             .settings
             .iter()
-            .map(|(name, value)| format!("\t{}", shown(format!("{name}={value:.40}").as_bytes())));
+            .map(|(name, value)| format!("\t{}", setting(name, value, 40)));
         lines.push(line("earlier", earlier) + &settings.collect::<String>());
     }
     lines.extend(overview.previous.iter().map(|state| {

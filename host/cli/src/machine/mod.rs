@@ -5,6 +5,7 @@ pub(crate) mod advice;
 mod calls;
 mod client;
 mod data;
+mod debugging;
 mod describe;
 pub(crate) mod dry_run;
 mod guard;
@@ -42,15 +43,7 @@ pub(crate) async fn run(
         Machine::Add(Named { name, args }) => add::run(client, output, &name, &args).await?,
         Machine::Ship(Named { name, args }) => ship::run(client, output, &name, &args).await?,
         Machine::DryRun(Named { name, args }) => {
-            let client = client
-                .machine(&name)
-                .with_extras(args.settings.extras(None)?);
-            let client = Advice::for_activation(&name).attach(&client);
-            let tried = client.trial_with(&args.module, args.options()).await?;
-            output.print(&tried, dry_run::report)?;
-            if !tried.dry_run.accepted {
-                return Ok(Outcome::NotMet);
-            }
+            return dry_run::run(client, output, &name, &args).await;
         }
         Machine::Activate(Named { name, args }) => {
             switch::activate(client, output, &name, &args).await?
@@ -95,7 +88,7 @@ pub(crate) async fn run(
             data::import(&client_of(&name), output, &args).await?
         }
         Machine::Repair(Named { name, args }) => {
-            return data::repair(&client_of(&name), &args).await;
+            return data::repair(&client_of(&name), &name, &args).await;
         }
         Machine::Verify(Named { name, args }) => {
             return verify::run(&client_of(&name), output, args.repair).await;
@@ -121,6 +114,12 @@ pub(crate) async fn run(
         Machine::Logs(Named { name, args }) => {
             let client = client_of(&name);
             while_read(streams::logs(&client, output, args.node, args.follow)).await?;
+        }
+        Machine::Failures(Named { name, args }) => {
+            debugging::failures(&client_of(&name), output, &name, &args).await?
+        }
+        Machine::Replay(Named { name, args }) => {
+            return debugging::replay(&client_of(&name), output, &name, args).await;
         }
         Machine::Rm(Named { name, args }) => {
             switch::remove(&client_of(&name), output, &name, &args).await?;

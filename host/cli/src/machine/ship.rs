@@ -15,6 +15,7 @@ use crate::args::Ship;
 use crate::common::output::{Output, ask_on_terminal, can_ask, shown};
 use crate::common::progress::during;
 use crate::module::component::Component;
+use crate::module::toolchain::Language;
 use crate::module::uploads::{is_unknown, undo_upload, upload};
 
 /// Further faults of rows are only counted.
@@ -35,6 +36,16 @@ pub(super) async fn run(
     ship: &Ship,
 ) -> anyhow::Result<()> {
     let client = &client.with_extras(ship.how.setup.extras()?);
+    if let Some((target, module)) = with_same_sources(client, output, name, ship).await? {
+        eprintln!(
+            "the active module was built from the same sources. To ship a new build of them, pass the file from `rkv module build`"
+        );
+        target.confirm(&ship.how)?;
+        return replace(&target, name, &module, ship)
+            .await?
+            .finish(client, name)
+            .await;
+    }
     let component = Component::of(&ship.source)?;
     check_here(&component, &ship.check, &ship.how.setup)?;
     // `main` always exists.
@@ -52,23 +63,55 @@ pub(super) async fn run(
     if replaced.as_ref().is_err_and(|error| !is_unknown(error)) {
         undo_upload(client, &module).await;
     }
-    let Aftercare { must_verify, guard } = replaced?;
-    // Faults of rows do not end the guard, but a switch back ends the verification.
-    let verifying = async {
-        anyhow::Ok(if must_verify {
-            verify(&client.machine(name), name).await
-        } else {
-            Ok(())
-        })
+    replaced?.finish(client, name).await
+}
+
+/// The machine and the id of its active module, if that was built from the present sources. Some tools build other bytes each time.
+async fn with_same_sources(
+    client: &Client,
+    output: Output,
+    name: &str,
+    ship: &Ship,
+) -> anyhow::Result<Option<(Target, String)>> {
+    let hash = Language::of(&ship.source)
+        .map(|language| language.source_hash(&ship.source))
+        .transpose()?;
+    let Some(hash) = hash.flatten().map(hex::encode) else {
+        return Ok(None);
     };
-    let guarding = async {
-        match guard {
-            Some(guard) => guard.watch().await,
-            None => Ok(()),
-        }
+    let target = match Target::find(client, output, name).await {
+        Err(error) if error.code() == Some("no_such_machine") => return Ok(None),
+        found => found?,
     };
-    let (verified, ()) = tokio::try_join!(verifying, guarding)?;
-    verified
+    let active = target
+        .seen
+        .active
+        .as_ref()
+        .filter(|active| active.source.as_ref() == Some(&hash));
+    let module = active.map(|active| active.module.clone());
+    Ok(module.map(|module| (target, module)))
+}
+
+impl Aftercare {
+    async fn finish(self, client: &Client, name: &str) -> anyhow::Result<()> {
+        let Self { must_verify, guard } = self;
+        // Faults of rows do not end the guard, but a switch back ends the verification.
+        let verifying = async {
+            anyhow::Ok(if must_verify {
+                verify(&client.machine(name), name).await
+            } else {
+                Ok(())
+            })
+        };
+        let guarding = async {
+            match guard {
+                Some(guard) => guard.watch().await,
+                None => Ok(()),
+            }
+        };
+        let (verified, ()) = tokio::try_join!(verifying, guarding)?;
+        verified
+    }
 }
 
 /// Reads all rows with the new types, while the rollback state still has the old rows.

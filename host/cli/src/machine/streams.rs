@@ -30,7 +30,13 @@ pub(super) async fn logs(
             output.print(&message, |message| {
                 let time = time_text(message.time_ms);
                 let clock = time.split(['T', '.']).nth(1).unwrap_or_default();
-                let text = shown(message.text.as_bytes());
+                let lines: Vec<_> = message
+                    .text
+                    .lines()
+                    .map(|line| shown(line.replace('\t', "    ").as_bytes()))
+                    .collect();
+                // The further lines of a stack begin with tabs, so that none can pass for a message.
+                let text = lines.join("\n\t\t");
                 format!("{clock}\t{}\t{text}", message.level)
             })?;
         }

@@ -9,6 +9,7 @@ use tempfile::TempDir;
 
 use crate::common::input::read_module;
 use crate::common::progress::Step;
+use crate::module::toolchain::Language;
 use crate::module::{rust, typescript};
 
 const OTHER_SOURCES: [&str; 4] = ["c", "go", "py", "rs"];
@@ -29,6 +30,10 @@ impl Component {
                 _folder: None,
             })
         };
+        if let Some(language) = Language::of(source) {
+            let _step = Step::begin("building");
+            return in_place(language.build(source, true)?);
+        }
         if let Some(entry) = typescript::entry_of(source) {
             let name = entry.with_extension("wasm");
             return Self::temporary(
@@ -46,8 +51,8 @@ impl Component {
             .is_some_and(|extension| OTHER_SOURCES.map(OsStr::new).contains(&extension))
         {
             bail!(
-                "{} is source code that rkv cannot build: pass the .wasm file from the tool of its language (see \
-                 docs/start/own-module.md), or for Rust the folder",
+                "{} is one file of source code: pass its folder if `rkv module new` has created that, or else pass the .wasm file from \
+                 the tool of its language (see docs/start/own-module.md)",
                 source.display()
             );
         }

@@ -4,6 +4,8 @@ pub(crate) mod component;
 pub(crate) mod dev;
 pub(crate) mod rust;
 pub(crate) mod sdk;
+mod test;
+pub(crate) mod toolchain;
 pub(crate) mod typescript;
 pub(crate) mod uploads;
 
@@ -18,6 +20,7 @@ use crate::common::daemon;
 use crate::common::output::Output;
 use component::Component;
 use rust::Kind;
+use toolchain::Language;
 
 pub(crate) async fn run(
     client: &Client,
@@ -32,6 +35,9 @@ pub(crate) async fn run(
             ts,
             rule,
             store,
+            python,
+            js,
+            go,
         } => {
             if rule {
                 rust::new(&folder, sdk.as_deref(), Kind::Rule)?;
@@ -42,24 +48,36 @@ pub(crate) async fn run(
                 return Ok(Outcome::Done);
             }
             let package = folder.file_name().unwrap_or_default().to_string_lossy();
-            let source = if ts {
-                typescript::new(&folder)?;
-                format!("{package}.ts has the service")
-            } else {
-                let kind = match (memory, store) {
-                    (true, _) => Kind::Memory,
-                    (_, true) => Kind::Store,
-                    _ => Kind::Tables,
+            let chosen = [
+                (python, Language::Python),
+                (js, Language::JavaScript),
+                (go, Language::Go),
+            ];
+            let source =
+                if let Some((_, language)) = chosen.into_iter().find(|(is_chosen, _)| *is_chosen) {
+                    language.create(&folder)?;
+                    format!("{} has the state machine", language.main_file())
+                } else if ts {
+                    typescript::new(&folder)?;
+                    format!("{package}.ts has the service")
+                } else {
+                    let kind = match (memory, store) {
+                        (true, _) => Kind::Memory,
+                        (_, true) => Kind::Store,
+                        _ => Kind::Tables,
+                    };
+                    rust::new(&folder, sdk.as_deref(), kind)?;
+                    "src/lib.rs has the state machine".to_owned()
                 };
-                rust::new(&folder, sdk.as_deref(), kind)?;
-                "src/lib.rs has the state machine".to_owned()
-            };
             let (folder, machine) = (folder.display(), if store { MAIN } else { &package });
             eprintln!("{folder}/{source}. Next: rkv machine ship {machine} {folder}");
         }
         Module::Build { folder } => {
-            let file = typescript::entry_of(&folder)
-                .map_or_else(|| rust::build(&folder), |entry| typescript::build(&entry))?;
+            let file = match (Language::of(&folder), typescript::entry_of(&folder)) {
+                (Some(language), _) => language.build(&folder, false)?,
+                (None, Some(entry)) => typescript::build(&entry)?,
+                (None, None) => rust::build(&folder)?,
+            };
             output.print(&json!({ "file": file }), |_| file.display().to_string())?;
         }
         Module::Check { source, options } => {
@@ -76,7 +94,7 @@ pub(crate) async fn run(
                 output.print(&module, uploads::describe)?;
             }
         }
-        Module::Test { source } => return typescript::test(&source),
+        Module::Test { source, files } => return test::run(&source, files),
         Module::Wit { folder } => sdk::write_interfaces(&folder)
             .with_context(|| format!("cannot write into {}", folder.display()))?,
         Module::Rm { module } => client.remove_module(&module).await?,

@@ -257,7 +257,9 @@ pub(crate) fn build(folder: &Path) -> anyhow::Result<PathBuf> {
             .target_directory
             .join(rkv_guest_build::SHARED_FOLDER)
     };
-    let built = rkv_guest_build::build(root, name, &target);
+    // With these flags, the stack of a trap has files and lines.
+    let flags = ["-Cdebuginfo=line-tables-only", "-Cstrip=none"];
+    let built = rkv_guest_build::build_with(root, name, &target, &[], &flags);
     let component = built.map_err(|reason| {
         // Print the compiler's messages here, because errors are escaped into a single line.
         eprintln!("{}", reason.trim_end());

@@ -35,11 +35,13 @@ mod raft_state_machine;
 mod registry;
 mod snapshot;
 
-pub use apply::{Answers, Quarantine, QueryError, Rejection, meta_of_map};
+pub use apply::{
+    Answers, FailedCall, FailureGroup, Quarantine, QueryError, Rejection, meta_of_map,
+};
 pub use catalog::{MapName, Stores, maps_of};
 pub use cluster::{ClusterState, MAX_MACHINES, MAX_REMOVED_MACHINES};
 pub use consistency::{Mismatch, NodeFiles};
-pub use copies::{Earlier, MachineCopy, NoEarlier, RollbackCopy};
+pub use copies::{CallId, Earlier, MachineCopy, NoEarlier, Record, Rewound, RollbackCopy};
 pub use dispatch::{Cluster, Machines, Pace};
 pub use error::MachineError;
 pub use events::{
@@ -63,5 +65,8 @@ pub use snapshot::{
 
 pub use rkv_map::{Operation, Reservation, Shortage, Space, View as MapView, blocking};
 pub use rkv_schema::Backlog;
-pub use rkv_state::{Accounts, CallTotals, Progress as RuleProgress, ROLLBACK_MS, Rules};
+pub use rkv_state::{
+    Accounts, CallTotals, EDITOR, Edit, Edits, Progress as RuleProgress, ROLLBACK_MS, Rules,
+    is_exception,
+};
 pub use rkv_wasm::Message;

@@ -70,7 +70,7 @@ impl Registry {
 
     /// The same module, whose messages no machine's log shows.
     pub fn with_own_messages(&self, module: &Module) -> Module {
-        module.logging_with(&self.engine.with_own_messages())
+        module.logging_to(&Messages::default())
     }
 
     /// Identifies everything in this node's engine that results depend on.
@@ -135,7 +135,7 @@ impl Registry {
         let loading = self.lock_for_loading(module);
         let _loading = loading.lock();
         if let Some(compiled) = self.shared.compiled.lock().get(&module) {
-            return Ok(compiled.logging_with(&self.engine));
+            return Ok(compiled.logging_to(self.messages()));
         }
         let bytes = self
             .bytes(module)?
@@ -191,6 +191,11 @@ impl Registry {
         compiled
             .get(&module)
             .map(|module| module.description().clone())
+    }
+
+    /// The hash of the sources of a compiled module, if `rkv` has recorded one.
+    pub fn source_hash(&self, module: ModuleId) -> Option<[u8; 32]> {
+        self.shared.compiled.lock().get(&module)?.source_hash()
     }
 
     /// Whether a compiled module is a store beside which rules can run.

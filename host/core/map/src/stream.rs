@@ -244,6 +244,11 @@ impl ImportCheck {
         })
     }
 
+    /// The stats of the bytes so far.
+    pub fn stats(&self) -> &Stats {
+        &self.found
+    }
+
     /// Fails unless the bytes were complete and the pairs match the stats in the header.
     pub fn finish(self) -> Result<(), MapError> {
         self.parser.finish(&self.found)

@@ -1,6 +1,7 @@
 //! Reverts a copy of a map to an earlier flush point, for dry runs. A *note* records one written
 //! key and its old value.
 
+use std::collections::HashSet;
 use std::fmt;
 
 use crate::Stats;
@@ -57,6 +58,20 @@ impl Undo {
             before,
             ..Self::default()
         }
+    }
+
+    /// One record for consecutive records, which are given oldest first. Keeps only the first note of each key. `None` if even these are
+    /// too large.
+    pub fn joined<'a>(all: impl IntoIterator<Item = &'a Self>) -> Option<Self> {
+        let mut all = all.into_iter().peekable();
+        let (mut joined, mut keys) = (Self::after(all.peek()?.before.clone()), HashSet::new());
+        for undo in all {
+            let notes: Vec<_> = undo.newest_first().collect();
+            for (key, old) in notes.into_iter().rev().filter(|(key, _)| keys.insert(*key)) {
+                joined.note(key, old);
+            }
+        }
+        joined.is_complete().then_some(joined)
     }
 
     /// The memory of the notes, in bytes.
@@ -131,6 +146,21 @@ impl fmt::Debug for Undo {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn joined_records_keep_the_oldest_value_of_each_key() {
+        let (mut first, mut second) = (Undo::default(), Undo::default());
+        first.note(b"a", None);
+        first.note(b"a", Some(b"1"));
+        second.note(b"b", Some(b"2"));
+        second.note(b"a", Some(b"3"));
+        let joined = Undo::joined([&first, &second]).unwrap();
+        assert!(
+            joined
+                .newest_first()
+                .eq([(&b"b"[..], Some(&b"2"[..])), (b"a", None)])
+        );
+    }
 
     #[test]
     fn notes_of_any_size_come_back_newest_first() {

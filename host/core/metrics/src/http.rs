@@ -143,7 +143,8 @@ pub struct RequestTimer<'a> {
     metrics: &'a HttpMetrics,
     route: &'a str,
     method: &'a str,
-    started: Instant,
+    /// When the request began.
+    pub started: Instant,
     status: u16,
 }
 

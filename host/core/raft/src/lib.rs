@@ -69,15 +69,14 @@ mod peers;
 mod serve;
 
 pub use base::{
-    ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, KeptStatus, Leadership,
-    Local, Locks, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError,
-    Receiving, Role, Security, Serving, SetBack, serve_in_rounds,
+    AskError, ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, FailedAt,
+    KeptStatus, Leadership, Local, Locks, MemberChange, MembershipError, Newcomer, NodeStatus,
+    Pace, ProposeError, Receiving, Role, Security, Serving, SetBack, serve_in_rounds,
 };
 pub use consensus::Consensus;
 pub use joining::{Entrance, Search, watch_for_rivals};
 pub use machines::{Commands, DigestChecker, RaftMachine, Reads};
 pub use members::{Elections, LeadershipTransfer, Members, watch_for_removal, why_learner};
-pub use module_log::LogError;
 pub use node::{
     Checkpoints, EARLIER_DISK_SHARE, NodeParts, OwnStatus, PeerSample, RaftNode, ReadError, Sample,
     SnapshotTurn, start,
@@ -89,8 +88,8 @@ pub use peers::{Cause, History, Network, Reach};
 pub use serve::serve;
 
 pub use rkv_machine::{
-    Accounts, ActiveModule, CallTotals, Cluster, EmittedEvent, EventId, EventNews, EventReader,
-    Events, EventsGone, KeptState, KeyRange, LiveError, LiveQuery, LiveResult, MAX_KEYS,
-    MAX_LIVE_BYTES, MachineHandle, MapStatus, MapView, Message, RangeMap, Rejection, Source,
-    Subscription,
+    Accounts, ActiveModule, CallId, CallTotals, Cluster, EDITOR, Edit, Edits, EmittedEvent,
+    EventId, EventNews, EventReader, Events, EventsGone, KeptState, KeyRange, LiveError, LiveQuery,
+    LiveResult, MAX_KEYS, MAX_LIVE_BYTES, MachineHandle, MapStatus, MapView, Message, RangeMap,
+    Rejection, Source, Subscription,
 };

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use rkv_types::{MachineName, NodeId};
 use serde_json::Value;
 
+use super::base::AskError;
 use super::consensus::Consensus;
 use super::peers::{ControlRequest, ControlResponse};
 
@@ -17,17 +18,6 @@ const PAGE: usize = 40;
 const PAGES: usize = 25;
 
 const DEADLINE: Duration = Duration::from_secs(1);
-
-/// Why the messages of a node are not known.
-#[derive(Debug, thiserror::Error)]
-pub enum LogError {
-    /// There is no such member.
-    #[error("node {0} is no member")]
-    NoMember(NodeId),
-    /// The node does not answer, or its version does not know the request.
-    #[error("node {0} has not sent its messages: {1}")]
-    NoAnswer(NodeId, String),
-}
 
 impl Consensus {
     /// The first messages of a state machine on this node after the one with the id `after`, as JSON for a peer.
@@ -47,12 +37,12 @@ impl Consensus {
         id: NodeId,
         machine: &MachineName,
         mut after: u64,
-    ) -> Result<Vec<Value>, LogError> {
+    ) -> Result<Vec<Value>, AskError> {
         let node = self.node.view().membership().get_node(&id).cloned();
         let lane = self
             .node
             .network
-            .control(id, &node.ok_or(LogError::NoMember(id))?);
+            .control(id, &node.ok_or(AskError::NoMember(id))?);
         let mut all = Vec::new();
         for _ in 0..PAGES {
             let machine = machine.clone();
@@ -66,7 +56,7 @@ impl Consensus {
                 Ok(_) => Err("it sent an answer of the wrong kind".to_owned()),
                 Err(error) => Err(error.to_string()),
             };
-            let page: Vec<Value> = page.map_err(|reason| LogError::NoAnswer(id, reason))?;
+            let page: Vec<Value> = page.map_err(|reason| AskError::NoAnswer(id, reason))?;
             let last = page
                 .get(PAGE - 1)
                 .and_then(|message| message["id"].as_u64());

@@ -5,6 +5,7 @@
 //! memory/   State for modules that keep it in their heap, with the recovery from traps
 //! stored/   State for modules that keep it in a map of the host, where each call is a transaction
 //! key_rules/ the rules on keys that run beside a store
+//! incidents the calls that trap or throw
 //! rules     what the log versions decide differently
 //! saved     a saved state, independent of where its bytes are stored
 //! spool     temporary storage for bytes
@@ -14,6 +15,7 @@
 
 mod active_calls;
 mod error;
+mod incidents;
 mod key_rules;
 mod memory;
 mod rules;
@@ -35,14 +37,15 @@ use rkv_wasm::{Context, Event, Module};
 
 pub use active_calls::{ActiveCalls, Failing};
 pub use error::{Refusal, StateError};
+pub use incidents::{Incident, Incidents, is_exception};
 pub use key_rules::{KeyRule, Progress, Scanned, Violation};
-pub use memory::{Memory, Proof, fuel_with_slack};
+pub use memory::{History, Memory, Proof, fuel_with_slack};
 pub use rkv_schema::EXCEPTION;
 pub use rules::Rules;
 pub use saved::{CHUNK_BYTES, Chunks, Saved};
 pub use stored::{
-    Accounts, Call, CallTotals, Calls, Effects, ROLLBACK_MS, Recording, Step, Stored, Switch,
-    frozen_map, function_of, read_portable,
+    Accounts, Call, CallTotals, Calls, EDITOR, Edit, Edits, Effects, HELD, ROLLBACK_MS, Recording,
+    Step, Stored, Switch, frozen_map, function_of, read_portable,
 };
 
 /// A module with its state. Must not be used after a method has returned an error.
@@ -71,6 +74,9 @@ pub trait State: Debug + Send {
 
     /// The statistics of the calls.
     fn calls(&self) -> Arc<Calls>;
+
+    /// The calls that trap or throw.
+    fn incidents(&mut self) -> &mut Incidents;
 
     /// Downcasts to a stored machine. `None` for a memory machine.
     fn stored(&mut self) -> Option<&mut Stored> {

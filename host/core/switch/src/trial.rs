@@ -178,11 +178,7 @@ impl Target<'_> {
             };
             let _ = Box::pin(tokio::time::timeout(REFRESH_TIMEOUT, refresh)).await;
         }
-        let machines = self.node.machines.all();
-        options.live_bytes = machines
-            .iter()
-            .map(|machine| machine.view().usage.memory_bytes)
-            .sum();
+        options.live_bytes = self.node.machines.memory_bytes();
         options.caller.clone_from(&request.user);
         if module == self.switches.modules.bundled_id {
             options.check = None;

@@ -11,6 +11,18 @@ pub(crate) fn excerpt(bytes: &[u8]) -> String {
     truncate(text)
 }
 
+/// Like [`excerpt`], for a text that is shown by itself.
+pub(crate) fn long_excerpt(bytes: &[u8]) -> String {
+    const MAX_BYTES: usize = 4 << 10;
+    let mut text = String::new();
+    push_until(&mut text, bytes, |text| text.len() > MAX_BYTES);
+    if text.len() > MAX_BYTES {
+        text.truncate(text.floor_char_boundary(MAX_BYTES));
+        text.push('…');
+    }
+    text
+}
+
 /// Whether `text` has certainly more characters than are shown.
 pub(crate) fn is_long(text: &str) -> bool {
     text.len() > MAX_CHARS * char::MAX.len_utf8()
@@ -18,6 +30,10 @@ pub(crate) fn is_long(text: &str) -> bool {
 
 /// Appends `bytes` to `text` until `is_long` is true. Escapes control characters and invalid UTF-8.
 pub(crate) fn push(text: &mut String, bytes: &[u8]) {
+    push_until(text, bytes, is_long);
+}
+
+fn push_until(text: &mut String, bytes: &[u8], is_long: impl Fn(&str) -> bool) {
     for chunk in bytes.utf8_chunks() {
         for letter in chunk.valid().chars() {
             if is_long(text) {

@@ -7,6 +7,7 @@ use rkv_schema::{Service, Setback};
 use rkv_state::{Response, Rules};
 use rkv_types::Description;
 
+use crate::pairs::RawPairs;
 use crate::sandbox::Sandbox;
 use crate::stop::on_own_thread;
 
@@ -116,6 +117,14 @@ impl RollbackReader {
     /// The map of a stored machine. Valid for as long as this reader exists.
     pub fn map(&self) -> Option<View> {
         self.sandbox.state.map().map(Map::view)
+    }
+
+    /// The pairs of a stored machine. Valid for as long as this reader exists.
+    ///
+    /// # Errors
+    /// If the map cannot be read.
+    pub fn raw_pairs(&mut self) -> Result<RawPairs, MachineError> {
+        Ok(RawPairs(self.sandbox.save()?))
     }
 
     /// Runs queries at the machine's present time. Blocks.

@@ -1,16 +1,25 @@
 //! Runs made-up calls on a state that belongs to no cluster, with a clock that the caller moves.
 
+use std::sync::LazyLock;
+
 use rkv_types::TrapKind;
 use rkv_wasm::Context;
+use tracing::Dispatch;
+use tracing::subscriber::NoSubscriber;
 
 use crate::stop::expect_waiter;
 use rkv_state::{
-    Command, DiskPressure, Failed, Opening, Outcome, Response, Rules, Saved, Setup, State,
-    StateError,
+    Command, Failed, Opening, Outcome, Response, Rules, Saved, Setup, State, StateError,
 };
 
 /// The rules, and the context of the last entry.
 pub(crate) type Position = (Rules, Context);
+
+/// Keeps `work` out of the node's log, where its traps and messages would look like incidents.
+pub(crate) fn unlogged<T>(work: impl FnOnce() -> T) -> T {
+    static NO_LOG: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
+    tracing::dispatcher::with_default(&NO_LOG, work)
+}
 
 /// A module on a copy of a state. Stands in for the log and for the leader's clock.
 #[derive(Debug)]
@@ -63,13 +72,7 @@ impl Sandbox {
         self.now.index += 1;
         // Any bits will do that differ from entry to entry.
         self.now.seed = self.now.index.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let command = Command {
-            context: self.now,
-            caller: caller.map(str::to_owned),
-            bytes: bytes.into(),
-            pressure: DiskPressure::None,
-            timer_seed: None,
-        };
+        let command = Command::unlogged(self.now, caller, bytes);
         Ok(self.state.apply(&[command], self.rules)?.remove(0))
     }
 

@@ -11,6 +11,7 @@ use super::limits::{CHUNK_FUEL, Limiter, MAX_RESPONSE_BYTES};
 use super::messages::Messages;
 use super::output::Output;
 use super::rule::Scope;
+use super::stack::DebugInfo;
 use super::trap::{Fault, shorten};
 use super::values::{Context, Event, Outcome};
 use super::wasi::{Inputs, Need, OrdinaryStacks};
@@ -46,11 +47,12 @@ pub const INTERFACE: &str = "rkv:fsm@0.2.0";
 /// are truncated.
 const FAILURE_MESSAGE_BYTES: usize = 1 << 10;
 
-/// What the instances of a module get from their machine.
+/// The resources that a machine gives to the instances of its module.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Surroundings {
     pub(super) module: ModuleId,
     pub(super) messages: Messages,
+    pub(super) debug_info: Arc<DebugInfo>,
     pub(super) secret: Secret,
     pub(super) settings: Arc<Settings>,
     pub(super) wasi: Need,
@@ -63,7 +65,7 @@ pub(super) struct StoreData {
     pub(super) limiter: Limiter,
     /// The map, during a call of a stored machine.
     pub(super) access: Option<Box<Access>>,
-    /// What a rule may read and write, during its call.
+    /// The data that a rule may access during its call.
     pub(super) scope: Option<Box<Scope>>,
     pub(super) settings: Arc<Settings>,
     pub(super) output: Output,
@@ -76,12 +78,14 @@ pub(super) struct StoreData {
 
 impl StoreData {
     pub(super) fn new(around: &Surroundings, limits: &Limits) -> Self {
+        let mut output = Output::new(around.module, around.messages.clone());
+        output.debug_info = Some(Arc::clone(&around.debug_info));
         Self {
             limiter: Limiter::new(limits),
             access: None,
             scope: None,
             settings: Arc::clone(&around.settings),
-            output: Output::new(around.module, around.messages.clone()),
+            output,
             inputs: Inputs::new(around.secret),
             handles: 0,
             sleeps: 0,

@@ -65,6 +65,30 @@ impl Messages {
         Some(all.windows(2).find(is_cause)?[0].text.clone())
     }
 
+    /// The id of the newest message, or 0.
+    pub fn last_id(&self) -> u64 {
+        self.0.lock().back().map_or(0, |message| message.id)
+    }
+
+    /// The last error after the message `id`. For a trap: the module's own message, and the stack. Empty without an error.
+    pub fn last_error_after(&self, id: u64) -> String {
+        let kept = self.0.lock();
+        let later = kept.iter().rev().take_while(|message| message.id > id);
+        let mut errors = later.filter(|message| message.level == "error");
+        let Some(last) = errors.next() else {
+            return String::new();
+        };
+        match errors
+            .next()
+            .filter(|own| own.is_own_error() && !last.is_own_error())
+        {
+            // A runtime has printed the stack of its program. The host sees only the frames of that runtime.
+            Some(own) if own.text.lines().any(crate::is_frame) => own.text.clone(),
+            Some(own) => format!("{}\n{}", own.text, last.text),
+            None => last.text.clone(),
+        }
+    }
+
     /// The messages after the one with the id `id`, oldest first.
     pub fn after(&self, id: u64) -> Vec<Message> {
         let kept = self.0.lock();
@@ -88,5 +112,22 @@ mod tests {
         assert!(all.is_sorted_by(|one, next| one.id < next.id));
         let last = messages.after(all[MAX_KEPT - 2].id);
         assert_eq!(last, all[MAX_KEPT - 1..]);
+    }
+
+    #[test]
+    fn the_stack_of_a_script_replaces_that_of_its_interpreter() {
+        let (messages, trap) = (Messages::default(), "trap: unreachable\n  at function 7");
+        let python = "Traceback:\n  File \"app.py\", line 3\nKeyError";
+        for (own, expected) in [
+            (python, python.to_owned()),
+            ("panicked", format!("panicked\n{trap}")),
+        ] {
+            let before = messages.last_id();
+            assert_eq!(messages.last_error_after(before), "");
+            for (level, text) in [("error", own), ("error", trap), ("info", "later")] {
+                messages.add(ModuleId::default(), level, text);
+            }
+            assert_eq!(messages.last_error_after(before), expected);
+        }
     }
 }

@@ -15,6 +15,7 @@ use super::refusal::{
 };
 use super::rule::RuleInstance;
 use super::script;
+use super::stack::DebugInfo;
 use super::stored::{Halt, StoredInstance};
 use super::thread::with_guest_stack;
 use super::trap::Fault;
@@ -35,6 +36,7 @@ struct Shared {
     size: usize,
     description: Description,
     reports_changes: bool,
+    source_hash: Option<[u8; 32]>,
     pre: Pre,
 }
 
@@ -82,6 +84,7 @@ impl Engine {
         let around = Surroundings {
             module: id,
             messages: self.messages().clone(),
+            debug_info: Arc::new(DebugInfo::of(code)),
             wasi,
             ..Surroundings::default()
         };
@@ -98,6 +101,7 @@ impl Engine {
             size: wasm.len(),
             description,
             reports_changes: refusal::reports_changes(wasm),
+            source_hash: script::source_hash(wasm),
             pre,
         });
         Ok(Module { shared, around })
@@ -112,12 +116,17 @@ impl Engine {
 }
 
 impl Module {
-    /// The same module, logging to the messages of `engine`.
+    /// The same module, logging to `messages`.
     #[must_use]
-    pub fn logging_with(&self, engine: &Engine) -> Self {
+    pub fn logging_to(&self, messages: &crate::Messages) -> Self {
         let mut module = self.clone();
-        module.around.messages = engine.messages().clone();
+        module.around.messages = messages.clone();
         module
+    }
+
+    /// The hash of the sources, if `rkv` has recorded one in the module.
+    pub fn source_hash(&self) -> Option<[u8; 32]> {
+        self.shared.source_hash
     }
 
     /// The log that the module's instances write to.

@@ -1,10 +1,13 @@
 //! What an instance writes to its machine's log: through `rkv:fsm/log`, standard output and standard error, and by
 //! trapping. No result depends on it.
 
+use std::sync::Arc;
+
 use rkv_types::ModuleId;
 use wasmtime::WasmBacktrace;
 
 use crate::messages::{Messages, TRAP};
+use crate::stack::DebugInfo;
 use crate::trap::shorten;
 
 /// The number of messages that a module may log during one call. More are dropped.
@@ -31,6 +34,7 @@ pub(crate) enum Stream {
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     log: Option<(ModuleId, Messages)>,
+    pub(crate) debug_info: Option<Arc<DebugInfo>>,
     logged: u32,
     /// Whether only traps are logged.
     pub(crate) is_muted: bool,
@@ -134,11 +138,8 @@ impl Output {
             text = format!("{text}: {}", error.root_cause());
         }
         let backtrace = error.downcast_ref::<WasmBacktrace>();
-        for frame in backtrace.map(WasmBacktrace::frames).unwrap_or_default() {
-            text += &match frame.func_name() {
-                Some(name) => format!("\n  at {:#}", rustc_demangle::demangle(name)),
-                None => format!("\n  at function {}", frame.func_index()),
-            };
+        if let Some((backtrace, debug_info)) = backtrace.zip(self.debug_info.as_ref()) {
+            text += &debug_info.describe(backtrace.frames());
         }
         // The node's own log has the trap already.
         if let Some((module, messages)) = &self.log {

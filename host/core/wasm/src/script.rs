@@ -7,6 +7,7 @@ pub(crate) const INTERPRETER: &str = "rkv:script/interpreter@0.1.0";
 
 const SERVICE_SECTION: &str = "rkv:script";
 const RULE_SECTION: &str = "rkv:rule";
+const SOURCE_SECTION: &str = "rkv:source";
 const HEADER_BYTES: usize = 8;
 const CUSTOM_SECTION: u8 = 0;
 
@@ -19,6 +20,11 @@ pub(crate) fn split_script(wasm: &[u8]) -> (&[u8], &[u8]) {
 /// Whether a component has a script that is a rule.
 pub(crate) fn has_rule(wasm: &[u8]) -> bool {
     find(wasm, RULE_SECTION).is_some()
+}
+
+/// The hash of the sources, which `rkv` appends if the tool of a language builds other bytes each time.
+pub(crate) fn source_hash(wasm: &[u8]) -> Option<[u8; 32]> {
+    find(wasm, SOURCE_SECTION)?.1.try_into().ok()
 }
 
 fn find<'a>(wasm: &'a [u8], name: &str) -> Option<(&'a [u8], &'a [u8])> {

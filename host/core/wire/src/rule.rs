@@ -37,7 +37,7 @@ pub struct Rule {
     /// The entry since which the rule has the same private pairs. 0 in an entry that begins new ones.
     #[prost(uint64, tag = "10")]
     pub pairs_since: LogIndex,
-    /// An earlier version that goes on judging until the current one has built its private pairs.
+    /// An earlier version that checks writes until the current one has built its private pairs.
     #[prost(message, optional, tag = "11")]
     pub outgoing: Option<RuleVersion>,
     /// Like `pairs_since`, for the outgoing version.
@@ -45,7 +45,7 @@ pub struct Rule {
     pub outgoing_since: LogIndex,
 }
 
-/// What a rule runs.
+/// The code of a rule.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct RuleVersion {
     /// The id of the module.

@@ -279,7 +279,7 @@ pub struct Activation {
     pub extras: Option<Box<Extras>>,
 }
 
-/// What the author of an activation has added to the module. From log version 13.
+/// The settings that the author of an activation has added to the module. From log version 13.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Extras {
     /// The settings of the module.
@@ -297,7 +297,7 @@ impl Extras {
     }
 }
 
-/// What the leader has decided about the state that a switch replaces. From log version 13.
+/// The leader's decision about the state that a switch replaces. From log version 13.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Keeping {
     /// When the state ends, in ms since 1970. `None` if the switch protects no state.

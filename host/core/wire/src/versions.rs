@@ -37,6 +37,9 @@ pub const PREVIOUS_RELEASE: &str = "0.4.0";
 /// From this log version on, every member understands a forwarded batch of commands.
 pub const BATCH_LOG: u32 = 13;
 
+/// The first log version in which an operator can change raw pairs.
+pub const EDITS_LOG: u32 = 13;
+
 /// From this log version on, there are rules on keys, settings, and messages of switches.
 pub const RULES_LOG: u32 = 13;
 

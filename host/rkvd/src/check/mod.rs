@@ -1,6 +1,7 @@
 //! `rkvd fsm check`: reads a module and its commands, and prints the check of `rkv-trial`.
 
 pub(crate) mod cache;
+pub(crate) mod calls;
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -58,6 +59,9 @@ pub(crate) enum CheckError {
     /// The file with commands is too large.
     #[error("{path} is larger than {MAX_ENTRIES_BYTES} bytes")]
     TooManyEntries { path: PathBuf },
+    /// A file of calls has another encoding.
+    #[error("{path} is not UTF-8: save it as UTF-8, and write other bytes as `hex:` and digits")]
+    NotText { path: PathBuf },
     /// The WebAssembly engine does not work on this machine.
     #[error(transparent)]
     Engine(#[from] EngineError),

@@ -134,7 +134,7 @@ pub(crate) enum Tool {
     Verify(VerifyOptions),
     /// Print the pairs in the file of a stored machine, as of its last flush
     Dump(DumpOptions),
-    /// Print the rows of a service in a backup, as `rkv machine export` does
+    /// Print the rows or pairs of a machine in a backup, as `rkv machine export` does
     Export(ExportOptions),
     /// Print the keys in a backup, for `rkv export`
     #[command(hide = true)]
@@ -165,6 +165,10 @@ pub(crate) enum FsmTool {
         #[arg(long, value_name = "FILTER", default_value = "off", value_parser = telemetry::filter)]
         log: String,
     },
+    /// Run files of calls and expected answers against a module, as `rkv module test` does
+    ///
+    /// Exits with 0 if all calls had the expected results, with 1 if one had not, and with 2 if a file could not be read.
+    Test(check::calls::TestOptions),
     /// Write native code for the store and for a module, for hack/release/precompile.sh
     #[command(hide = true)]
     Precompile {

@@ -16,7 +16,7 @@ use super::error::StartError;
 use super::join::Credentials;
 
 /// The file with the [`Recorded`] settings.
-const FILE: &str = "settings.json";
+pub(crate) const FILE: &str = "settings.json";
 
 /// How long a start waits for the members that `--join` names.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);

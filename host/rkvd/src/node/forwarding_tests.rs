@@ -91,7 +91,7 @@ async fn a_follower_forwards_a_write_once_and_its_outcome_is_exact() {
 
     let refused = propose(&second, &b"\xff\xff"[..], None).await;
     assert!(
-        matches!(refused, Err(ProposeError::Refused(_))),
+        matches!(refused, Err(ProposeError::Refused(..))),
         "{refused:?}"
     );
     let other = propose(&second, "a command of another module", Some("other@1"));

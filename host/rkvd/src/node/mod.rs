@@ -35,6 +35,7 @@ mod store_flags;
 mod upkeep;
 mod warnings;
 
+pub(crate) use agreement::FILE as SETTINGS_FILE;
 pub(crate) use client_files::CLIENT;
 pub(crate) use old_data::old_version;
 pub(crate) use open::stores;

@@ -164,7 +164,7 @@ pub(super) async fn reset_root(consensus: Arc<Consensus>) {
         });
         match set.await {
             Ok(_) => tracing::info!("root has the password that `rkvd reset-root` has printed"),
-            Err(ProposeError::Refused(failure)) => {
+            Err(ProposeError::Refused(failure, _)) => {
                 tracing::error!(reason = failure.message, "root has no new password");
             }
             Err(error) => {

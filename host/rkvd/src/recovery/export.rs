@@ -1,10 +1,11 @@
-//! `rkvd export`: prints the rows of a service in a backup.
+//! `rkvd export`: prints the rows of a service, or the pairs of another stored machine, in a backup.
 
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 
 use rkv_machine::Backup;
 use rkv_schema::Service;
+use rkv_trial::RawPairs;
 
 use super::Outcome;
 use super::any_backup::AnyBackup;
@@ -39,10 +40,18 @@ pub(crate) fn export(
     };
     let backup = Backup::verify(file, drop).map_err(RecoveryError::Backup)?;
     let pairs = backup
-        .service(&options.machine)
+        .pairs_of(&options.machine)
         .map_err(RecoveryError::NotExported)?;
-    let exported = Service::open(pairs)
-        .and_then(|service| service.export(options.table.as_deref(), &mut BufWriter::new(out)));
+    let out = &mut BufWriter::new(out);
+    let exported = if options.table.is_none() && RawPairs::suit(pairs.0.description()) {
+        RawPairs::from(pairs).export(out).map_err(Into::into)
+    } else if pairs.0.description().speaks(rkv_schema::PROTOCOL) {
+        Service::open(pairs).and_then(|service| service.export(options.table.as_deref(), out))
+    } else {
+        return Err(RecoveryError::NotExported(
+            "the machine has no tables: leave out --table".to_owned(),
+        ));
+    };
     match exported {
         Err(rkv_schema::Error::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => {}
         exported => exported.map_err(|error| RecoveryError::NotExported(error.to_string()))?,

@@ -164,7 +164,9 @@ fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError
         }
         Err(error) => findings.add("directory", Err(Fault::Unread(error.to_string())), "")?,
     }
-    for path in foreign_files(dir)?.iter().take(MAX_FOREIGN) {
+    let mut foreign = foreign_files(dir)?;
+    foreign.retain(|path| *path != dir.join(crate::node::SETTINGS_FILE));
+    for path in foreign.iter().take(MAX_FOREIGN) {
         let path = path.strip_prefix(dir).unwrap_or(path).display();
         findings.note(format_args!(
             "{path}: is not part of the node's data, and is ignored"

@@ -44,9 +44,9 @@ fn why_invalid(kind: &Kind) -> &'static str {
 impl From<ProposeError> for AccessError {
     fn from(error: ProposeError) -> Self {
         match error {
-            ProposeError::Refused(failure) => match AuthError::from_code(failure.code) {
+            ProposeError::Refused(failure, place) => match AuthError::from_code(failure.code) {
                 Some(error) => Self::Auth(error),
-                None => Self::Propose(ProposeError::Refused(failure)),
+                None => Self::Propose(ProposeError::Refused(failure, place)),
             },
             error => Self::Propose(error),
         }

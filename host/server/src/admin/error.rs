@@ -18,6 +18,8 @@ pub(crate) enum Error {
     #[error(transparent)]
     Backup(#[from] BackupError),
     #[error(transparent)]
+    Replay(#[from] rkv_trial::replay::ReplayError),
+    #[error(transparent)]
     Propose(#[from] ProposeError),
     #[error(transparent)]
     Read(#[from] ReadError),

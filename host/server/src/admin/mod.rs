@@ -1,9 +1,9 @@
 //! Administration of a node and its cluster, independent of the client's protocol.
 
 mod download;
+mod earlier_states;
 mod error;
 mod report;
-mod rollback_plan;
 mod status;
 
 use std::sync::Arc;

@@ -8,14 +8,8 @@ use rkv_raft::{Consensus, Serving};
 use rkv_status::ServerReport;
 
 use crate::access::open_warning;
+use crate::activity::is_traffic;
 use crate::audit::Audit;
-
-/// Monitoring routes, which are excluded from the traffic stats. They would make an idle cluster look busy, and count a
-/// failed probe as an error.
-const OBSERVING: [&str; 9] = [
-    "/console", "/health", "/livez", "/readyz", "/metrics", "/servers", "/state", "/stats",
-    "/whoami",
-];
 
 #[derive(Debug, Clone)]
 pub(crate) struct Report {
@@ -47,9 +41,8 @@ impl Report {
 
 impl ServerReport for Report {
     fn report(&self) -> Serving {
-        let counts = |route: &str| !OBSERVING.iter().any(|path| route.starts_with(path));
         Serving {
-            requests: self.metrics.traffic(counts),
+            requests: self.metrics.traffic(is_traffic),
             warnings: self.warnings(),
         }
     }

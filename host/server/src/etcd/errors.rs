@@ -172,10 +172,10 @@ fn write(error: ProposeError) -> Status {
         }
         ProposeError::OtherProtocol(_) => Status::unimplemented(text),
         // Refused by a custom module's own rules.
-        ProposeError::Refused(_)
+        ProposeError::Refused(..)
         | ProposeError::Rejected(_)
         | ProposeError::UnfinishedUpgrade { .. } => Status::failed_precondition(text),
-        ProposeError::Trapped(_) => Status::internal(text),
+        ProposeError::Trapped(..) => Status::internal(text),
         ProposeError::RightsChanged => {
             Status::invalid_argument("etcdserver: revision of auth store is old")
         }

@@ -109,7 +109,7 @@ impl Service {
                 Ok(json) => *json = self.seal(sealer, json).await,
                 Err(
                     machines::Error::Read(ReadError::Refused(failure))
-                    | machines::Error::Write(ProposeError::Refused(failure)),
+                    | machines::Error::Write(ProposeError::Refused(failure, _)),
                 ) => Box::pin(self.seal_refusal(sealer, failure)).await,
                 Err(_) => {}
             }

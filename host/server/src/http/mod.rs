@@ -55,6 +55,7 @@ pub(crate) fn router(
         node: Some(Arc::clone(&consensus.node)),
         access: Some(Arc::clone(&parts.access)),
         table: Arc::clone(&table),
+        sampler: Arc::clone(&parts.sampler),
         refuses_other_hosts: settings.refuses_other_hosts,
     };
     let gate = Arc::new(gate);

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use rkv_kv_api::etcd::{RangeRequest, RangeResponse};
-use rkv_kv_api::{Message, command, query};
+use rkv_kv_api::{command, query};
 use rkv_raft::{ClientCommand, ReadError};
 
 use super::gather::{PAGE_BYTES, expect_range};
-use super::{Error, Rights, Service, decode, encode, limited, sizes};
+use super::{Error, Rights, Service, decode, encode, encode_query, limited, sizes};
 
 impl Service {
     /// Validates a command, and returns it with the rights that it needs.
@@ -34,7 +34,7 @@ impl Service {
         range.no_count = true;
         let kind = query::Kind::Range(range);
         let rights = Rights::of_query(&kind);
-        Ok((limited(kind, PAGE_BYTES).encode_to_vec().into(), rights))
+        Ok((encode_query(&limited(kind, PAGE_BYTES)), rights))
     }
 }
 

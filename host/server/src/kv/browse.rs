@@ -4,10 +4,11 @@
 //! They read the current state in pieces, so a result is not a consistent snapshot. Reading at one revision would make
 //! each piece scan all later changes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use memchr::memmem;
+use rkv_api::store::{FolderSize, SizePage};
 use rkv_kv_api::etcd::{KeyValue, RangeRequest, RangeResponse};
 use rkv_kv_api::{prefix_end, query};
 use tokio::time::Instant;
@@ -206,6 +207,44 @@ impl Service {
         Ok(Browsed {
             cursor: None,
             ..page.browsed
+        })
+    }
+
+    /// Sums the keys and their bytes for each folder directly below a prefix.
+    pub(crate) async fn sizes(
+        &self,
+        range: &Range,
+        delimiter: &[u8],
+        consistency: Consistency,
+    ) -> Result<SizePage, Error> {
+        let _permit = self.begin_scan()?;
+        let (mut rest, mut page) = self.begin_browsing(range, consistency).await?;
+        let mut sums = BTreeMap::<Vec<u8>, (u64, u64)>::new();
+        while let Some(query) = rest
+            .request(PIECE_KEYS, false)
+            .filter(|_| !page.is_due() && sums.len() < ENTRIES as usize)
+        {
+            let (_, piece) = expect_range(self.ask_in_turn(query).await?)?;
+            rest.pass(&piece);
+            for kv in piece.kvs {
+                let folder = folder_of(&kv.key, &range.prefix, delimiter).unwrap_or(&range.prefix);
+                let (keys, bytes) = sums.entry(folder.to_vec()).or_default();
+                (*keys, *bytes) = (*keys + 1, *bytes + (kv.key.len() + kv.value.len()) as u64);
+                page.browsed.cursor = Some(kv.key);
+            }
+        }
+        let folders = sums.into_iter().map(|(folder, (keys, bytes))| FolderSize {
+            folder: folder.into(),
+            keys,
+            bytes,
+        });
+        Ok(SizePage {
+            folders: folders.collect(),
+            cursor: page
+                .browsed
+                .cursor
+                .filter(|_| !rest.0.is_empty())
+                .map(Into::into),
         })
     }
 

@@ -72,10 +72,12 @@ impl Error {
     /// Converts the module's failure code in a command's error to a [`Refusal`], if the code is known.
     pub(super) fn of_command(error: Self) -> Self {
         match error {
-            Self::Write(ProposeError::Refused(failure)) => match Refusal::from_code(failure.code) {
-                Some(refusal) => Self::RefusedWrite(refusal),
-                None => Self::Write(ProposeError::Refused(failure)),
-            },
+            Self::Write(ProposeError::Refused(failure, place)) => {
+                match Refusal::from_code(failure.code) {
+                    Some(refusal) => Self::RefusedWrite(refusal),
+                    None => Self::Write(ProposeError::Refused(failure, place)),
+                }
+            }
             error => error,
         }
     }

@@ -31,6 +31,7 @@ use rkv_kv_api::{Answer, Command, Message, PROTOCOL, Query, Reply, answer, comma
 use tokio::sync::Semaphore;
 
 use crate::access::{Caller, Refused};
+use crate::activity;
 use crate::audit::{self, Audit};
 use crate::machines::{self, Consistency};
 use crate::request::Listeners;
@@ -190,8 +191,13 @@ impl Service {
     }
 
     async fn read(&self, query: Query, consistency: Consistency) -> Result<Bytes, Error> {
-        let query = query.encode_to_vec().into();
-        let answer = machines::read(&self.consensus.main, None, query, consistency).await;
+        let answer = machines::read(
+            &self.consensus.main,
+            None,
+            encode_query(&query),
+            consistency,
+        )
+        .await;
         answer.map_err(|error| Error::of_query(error.into()))
     }
 
@@ -227,12 +233,25 @@ impl Service {
 }
 
 fn encode(kind: command::Kind, client: ClientCommand) -> ClientCommand {
+    let is_small = !sizes::can_grow(&kind);
+    let bytes = Bytes::from(Command::from(kind).encode_to_vec());
+    activity::note_message((bytes.clone(), |bytes| {
+        Rights::of_command(&Command::decode(bytes).ok()?.kind?).first_key()
+    }));
     ClientCommand {
-        is_small: !sizes::can_grow(&kind),
-        bytes: Command::from(kind).encode_to_vec().into(),
+        is_small,
+        bytes,
         protocol: Some(PROTOCOL.to_owned()),
         ..client
     }
+}
+
+fn encode_query(query: &Query) -> Bytes {
+    let bytes = Bytes::from(query.encode_to_vec());
+    activity::note_message((bytes.clone(), |bytes| {
+        Rights::of_query(&Query::decode(bytes).ok()?.kind?).first_key()
+    }));
+    bytes
 }
 
 /// The store's reply to a command.

@@ -68,7 +68,8 @@ fn is_too_much(error: &Error) -> bool {
                 TrapKind::OutOfFuel
                     | TrapKind::OutOfMemory
                     | TrapKind::AnswerTooLarge
-                    | TrapKind::TooManyWrites
+                    | TrapKind::TooManyWrites,
+                _
             ))
     )
 }

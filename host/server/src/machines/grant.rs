@@ -77,6 +77,17 @@ impl<'a> Grant<'a> {
         .await
     }
 
+    /// Proposes encoded [`rkv_raft::Edits`], which the host applies. The grant must be for [`Part::Operator`].
+    pub(crate) async fn apply_as_editor(
+        &self,
+        bytes: Bytes,
+        client: ClientCommand,
+    ) -> Result<Bytes, Error> {
+        self.expect_operator()?;
+        self.propose(ClientCommand { bytes, ..client }, Some(rkv_raft::EDITOR))
+            .await
+    }
+
     async fn propose(
         &self,
         command: ClientCommand,

@@ -8,6 +8,9 @@ use rkv_types::config::Network;
 /// The last address in the chain of `X-Forwarded-For` and `peer` that is no trusted proxy. The client may have made up all
 /// earlier ones.
 pub(crate) fn client_address(peer: IpAddr, headers: &HeaderMap, proxies: &[Network]) -> IpAddr {
+    if proxies.is_empty() {
+        return peer;
+    }
     let lines = headers.get_all("x-forwarded-for").iter().rev();
     let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
     let mut client = peer;

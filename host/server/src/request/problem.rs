@@ -157,6 +157,11 @@ impl Problem {
         self
     }
 
+    pub(crate) fn index(mut self, index: Option<u64>) -> Self {
+        self.0.index = index;
+        self
+    }
+
     pub(crate) fn limit(mut self, limit: u64) -> Self {
         self.0.limit = Some(limit);
         self
@@ -204,6 +209,7 @@ impl Problem {
     pub(crate) fn masked(mut self, request_id: &str) -> Self {
         let document = &mut *self.0;
         (document.remedy, document.request_id) = (None, Some(request_id.to_owned()));
+        document.index = None;
         let is_shown = match &document.failure {
             Some(failure) => failure.code >= rkv_schema::FIRST_OWN_CODE,
             None if matches!(&*document.code, "too_large_to_watch" | "batch_ended") => true,

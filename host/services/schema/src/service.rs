@@ -107,6 +107,28 @@ impl<P: Pairs> Service<P> {
         }
     }
 
+    /// A key of the map for people: its table or index, and its values as JSON.
+    pub fn describe_key(&self, key: &[u8]) -> String {
+        let id = rkv_tuple::elements(key)
+            .next()
+            .and_then(|first| u32::try_from(first.as_u64()?).ok());
+        let name = self.catalog.tables.iter().find_map(|(stored, place)| {
+            let table = self.declared_name(stored).unwrap_or(stored);
+            let index = place
+                .indexes
+                .iter()
+                .find(|(_, of_index)| Some(**of_index) == id);
+            index
+                .map(|(index, _)| format!("{table}.{index}"))
+                .or_else(|| (Some(place.id) == id).then(|| table.to_owned()))
+        });
+        format!(
+            "{} {}",
+            name.as_deref().unwrap_or("(library)"),
+            rkv_tuple::to_json(rkv_tuple::skip(key, 1))
+        )
+    }
+
     /// Visits all pairs of the table or index with this id.
     pub(crate) fn scan_all(&self, id: u32, visit: Visit<'_>) -> io::Result<()> {
         self.pairs

@@ -3,11 +3,12 @@
 use std::io::{self, BufWriter, IsTerminal, Write};
 
 use anyhow::bail;
+use rkv_api::machines::pairs::PairsHeader;
 use rkv_client::tables::Column;
 use rkv_client::{Client, operator};
 
 use super::csv;
-use super::header::Header;
+use super::header::{Header, UNFINISHED_IMPORT};
 use super::row::{Fields, Line};
 use crate::archive::{self, Reading};
 use crate::args::data::{Export, Format};
@@ -47,7 +48,12 @@ impl Printer {
     fn take(&mut self, line: &[u8]) -> anyhow::Result<()> {
         let line = str::from_utf8(line)?;
         let is_first = self.columns.is_none();
-        if is_first {
+        if is_first && let Ok(header) = serde_json::from_str::<PairsHeader>(line) {
+            if header.unfinished_import {
+                eprintln!("warning: {UNFINISHED_IMPORT}");
+            }
+            self.columns = Some(Vec::new());
+        } else if is_first {
             let header = Header::parse(line, &[])?;
             if let Some(warning) = header.warning() {
                 eprintln!("warning: {warning}");

@@ -8,6 +8,9 @@ use serde::Deserialize;
 
 use crate::common::output::shown;
 
+pub(super) const UNFINISHED_IMPORT: &str =
+    "the export is of a moment at which an import had not ended, so rows may be missing";
+
 #[derive(Deserialize)]
 pub(super) struct Header {
     rkv_export: u32,
@@ -55,9 +58,7 @@ impl Header {
     }
 
     pub(super) fn warning(&self) -> Option<String> {
-        let text =
-            "the export is of a moment at which an import had not ended, so rows may be missing";
-        self.unfinished_import.then(|| text.to_owned())
+        self.unfinished_import.then(|| UNFINISHED_IMPORT.to_owned())
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {

@@ -1,4 +1,4 @@
-//! The commands with which root reads and changes the rows of a service.
+//! The commands with which root reads and changes the rows of a service, or the raw pairs of another stored machine.
 
 mod claims;
 mod csv;
@@ -9,6 +9,7 @@ mod ignored;
 mod import;
 pub(super) mod lines;
 mod merge;
+mod pairs;
 mod remarks;
 mod repair;
 mod row;
@@ -23,17 +24,29 @@ use serde_json::value::RawValue;
 
 use super::tables::print_json;
 use crate::Outcome;
-use crate::args::data::{Delete, Put, Rows};
+use crate::args::data::{Delete, Import, Put, Repair, Rows};
 use crate::common::input::{REQUEST, read_text};
-use crate::common::output::say;
+use crate::common::output::{Output, say};
 pub(crate) use export::print as print_export;
 pub(super) use export::run as export;
-pub(super) use import::run as import;
-pub(super) use repair::run as repair;
 use row::{CHANGED, NOT_FOUND};
 
 /// Rows per request.
 const PAGE_ROWS: u64 = 1_000;
+
+pub(super) async fn import(client: &Client, output: Output, args: &Import) -> anyhow::Result<()> {
+    match pairs::active_module(client).await? {
+        Some(active) => pairs::import(client, output, &active, args).await,
+        None => import::run(client, output, args).await,
+    }
+}
+
+pub(super) async fn repair(client: &Client, name: &str, args: &Repair) -> anyhow::Result<Outcome> {
+    match pairs::active_module(client).await? {
+        Some(active) => pairs::repair(client, name, &active, args).await,
+        None => repair::run(client, args).await,
+    }
+}
 
 /// The pages are read one after another, so they are not one consistent snapshot.
 pub(super) async fn print_rows(client: &Client, args: &Rows) -> anyhow::Result<()> {

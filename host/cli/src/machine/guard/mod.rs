@@ -289,7 +289,10 @@ impl Guard {
             ),
         };
         let stack = stack.unwrap_or_else(|| "the module has logged none".to_owned());
-        anyhow!("{finding}: {outcome}. First stack: {stack}")
+        anyhow!(
+            "{finding}: {outcome}. `rkv machine failures {}` shows the failed calls. First stack: {stack}",
+            self.name
+        )
     }
 
     /// Returns the module that is active afterwards, or `None` if the guarded activation was replaced already.

@@ -28,6 +28,7 @@ use crate::common::progress::Step;
 use crate::lock::signals::is_ignored;
 use crate::machine::{self, dry_run, streams};
 use crate::module::component::Component;
+use crate::module::toolchain::Language;
 use crate::module::typescript;
 use access::Access;
 
@@ -268,7 +269,7 @@ async fn built(source: &Path) -> anyhow::Result<Component> {
 
 /// Waits until the files differ from `seen`, and updates `seen`.
 async fn changed(source: &Path, seen: &mut Files) {
-    if let Some(entry) = typescript::entry_of(source) {
+    if let Some(entry) = typescript::entry_of(source).filter(|_| Language::of(source).is_none()) {
         // An editor may remove the file briefly while it saves.
         while !entry.exists()
             || !seen.is_empty() && seen.iter().all(|(path, old)| stamp(path) == *old)
@@ -302,8 +303,8 @@ fn find(path: &Path, files: &mut Files) {
     for entry in fs::read_dir(path).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        let is_product =
-            ["target", "Cargo.lock", "node_modules"].contains(&&*name) || name.ends_with(".wasm");
+        let is_product = ["target", "Cargo.lock", "node_modules", "__pycache__"].contains(&&*name)
+            || name.ends_with(".wasm");
         if !is_product && !name.starts_with('.') {
             find(&entry.path(), files);
         }

@@ -4,25 +4,22 @@
 //! The map's file may be newer than the node's snapshots. After a restart, the machine resumes from the file and skips
 //! the entries that the file already reflects.
 
-use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use bytes::Bytes;
 use prost::Message;
-use rkv_map::{EncodeMeta, FlushPoint, Map, Undo};
+use rkv_map::{EncodeMeta, FlushPoint, Map, MapFile, Undo};
 use rkv_state::{Recording, State};
 use rkv_types::{LogIndex, failpoint};
 use rkv_wire::{LogId, Proposal, Wire, WireError, put, take};
 
+use super::intervals::{Commands, Interval, Intervals};
 use super::{Machine, saved_calls};
 use crate::cluster::MachineEntry;
 use crate::error::MachineError;
 use crate::meta::{KeptState, MachineMeta};
-
-/// Limits on the undo data of earlier flush points, which is kept for dry runs.
-const MAX_EARLIER_BYTES: usize = 32 << 20;
-const MAX_EARLIER_FLUSH_POINTS: usize = 32;
 
 /// The recent flush points of a stored machine.
 #[derive(Debug, Clone)]
@@ -32,9 +29,24 @@ pub(crate) struct FlushPoints {
     /// The index of the last flush point that is written to the file. `last` is newer if the machine has been idle
     /// since.
     pub(crate) in_file: LogIndex,
-    /// Earlier flush points of the active module, oldest first. Each has the metadata, the undo data that reverts the
-    /// map to it from the next flush point, and the size of the undo data in bytes.
-    pub(crate) earlier: VecDeque<(MachineMeta, Arc<Undo>, usize)>,
+    /// The commands since the last flush point.
+    pub(crate) commands: Commands,
+    pub(crate) earlier: Intervals,
+    /// Identifies the map, and does not keep it.
+    file: Weak<MapFile>,
+}
+
+impl FlushPoints {
+    /// Begins at a flush point of `map`, which is written at the index `in_file`.
+    pub(super) fn at(last: MachineMeta, in_file: LogIndex, map: &Map) -> Self {
+        Self {
+            last,
+            in_file,
+            commands: Commands::default(),
+            earlier: Intervals::default(),
+            file: map.file().map(Arc::downgrade).unwrap_or_default(),
+        }
+    }
 }
 
 /// Machine metadata as it is stored in a map's file.
@@ -104,30 +116,43 @@ impl Machine {
             Ok(meta_for_map(&meta, recording))
         });
         let undo = stored.add_flush_point(Some(stored_meta))?;
-        // The dry run of a service uses the recording.
-        let undo = undo.filter(|_| !self.meta.has_tables());
-        let mut earlier = VecDeque::new();
-        let same_module = |flush_points: &FlushPoints| {
-            flush_points.last.active_since() == self.meta.active_since()
-        };
-        if let Some((flush_points, undo)) = self.flush_points.take().filter(same_module).zip(undo) {
-            earlier = flush_points.earlier;
-            let bytes = undo.bytes();
-            if bytes > 0 || flush_points.last.client_commands() < self.meta.client_commands() {
-                earlier.push_back((flush_points.last, Arc::new(undo), bytes));
-            }
-        }
-        while earlier.len() > MAX_EARLIER_FLUSH_POINTS
-            || earlier.iter().map(|(.., bytes)| bytes).sum::<usize>() > MAX_EARLIER_BYTES
-        {
-            earlier.pop_front();
-        }
-        self.flush_points = Some(FlushPoints {
-            last: self.meta.clone(),
-            in_file: self.meta.applied.map_or(0, |id| id.index),
-            earlier,
-        });
+        let next = FlushPoints::at(
+            self.meta.clone(),
+            self.meta.applied.map_or(0, |id| id.index),
+            stored.map(),
+        );
+        self.end_interval(next, undo);
         Ok(())
+    }
+
+    /// Continues with `next`, and gives it the earlier intervals if `undo` leads back to them.
+    fn end_interval(&mut self, mut next: FlushPoints, undo: Option<Undo>) {
+        // Drops the failures that are too old.
+        self.failures.groups();
+        let ended = self
+            .flush_points
+            .take()
+            .filter(|ended| ended.file.ptr_eq(&next.file));
+        if let Some((ended, undo)) = ended.zip(undo) {
+            let states = ended.in_file..next.in_file;
+            let is_needed = undo.bytes() > 0
+                || ended.last.client_commands() < next.last.client_commands()
+                || ended.last.active_since() != next.last.active_since()
+                || self.failures.has_state_in(&states);
+            next.earlier = ended.earlier;
+            if is_needed {
+                next.earlier.0.push_back(Interval {
+                    meta: ended.last,
+                    states,
+                    commands: Some(Arc::new(ended.commands)),
+                    undos: vec![Arc::new(undo)],
+                    ended: Instant::now(),
+                });
+            }
+            next.earlier
+                .trim(|states| self.failures.has_state_in(states));
+        }
+        self.flush_points = Some(next);
     }
 
     /// Adds a flush point after an entry that requires one. A checkpoint skips the flush of an idle machine: the map
@@ -141,6 +166,7 @@ impl Machine {
         match &mut self.flush_points {
             Some(flush_points) if may_skip && flush_points.last.commands == self.meta.commands => {
                 flush_points.last = self.meta.clone();
+                flush_points.earlier.expire();
                 Ok(())
             }
             _ => self.add_flush_point_or_halt(),

@@ -87,11 +87,7 @@ impl Machine {
         // Only the activation that created the map can have put kept states outside of it, so the snapshot has them all.
         self.kept.retain(|id, _| meta.needs_data(*id));
         self.resumed_at = Some(in_file);
-        self.flush_points = Some(FlushPoints {
-            last: meta.clone(),
-            in_file,
-            earlier: Default::default(),
-        });
+        self.flush_points = Some(FlushPoints::at(meta.clone(), in_file, &map));
         meta.applied = meta.applied.max(self.meta.applied);
         self.meta = meta;
         let recording = saved_calls::restore(calls);

@@ -4,10 +4,12 @@
 
 mod activation;
 mod earlier_results;
+mod failures;
 mod flush_points;
 mod from_snapshot;
 mod frozen;
 mod halt;
+mod intervals;
 mod kept;
 mod load;
 mod queries;
@@ -18,7 +20,7 @@ mod saved_calls;
 use std::sync::Arc;
 
 use rkv_map::Map;
-use rkv_state::{Calls, Setup, State, Stored, Usage};
+use rkv_state::{Calls, Command, History, Setup, State, Stored, Usage};
 use rkv_storage::{ANY_MODULE, CrashRecord, StorageError, TrapLedger};
 use rkv_types::{
     Limits, LogIndex, MachineName, Mark, ModuleId, Secret, Settings, TrapKind, failpoint,
@@ -26,12 +28,15 @@ use rkv_types::{
 use rkv_wire::{Checkpoint, LogId, Proposal, Reply};
 
 pub use activation::Rejection;
+use failures::Failures;
+pub use failures::{FailedCall, FailureGroup};
 pub use flush_points::meta_of_map;
 pub(crate) use flush_points::{FlushPoints, meta_for_map};
 pub(crate) use from_snapshot::left_out_after;
 pub(crate) use frozen::{Fresh, FrozenMachine};
 use halt::Halt;
 pub use halt::Quarantine;
+pub(crate) use intervals::Commands;
 pub(crate) use kept::Sources;
 pub use queries::{Answers, QueryError};
 pub(crate) use recent_queries::{Answered, RecentQueries};
@@ -148,6 +153,7 @@ pub(crate) struct Machine {
     crashes: CrashRecord,
     seeds: Seeds,
     pub(crate) recent_queries: RecentQueries,
+    pub(crate) failures: Failures,
     /// Why the last activation was refused, if it was.
     pub(crate) rejection: Rejection,
 }
@@ -166,6 +172,7 @@ impl Machine {
             loads: 0,
             rejection: Rejection::default(),
             recent_queries: RecentQueries::default(),
+            failures: Failures::default(),
             leader_digests: Vec::new(),
             traps: TrapLedger::open(stores.database.clone())?,
             crashes: stores.folders.crash_record(context.since)?,
@@ -185,6 +192,11 @@ impl Machine {
 
     pub(crate) fn calls(&self) -> Option<Arc<Calls>> {
         Some(self.state.as_ref()?.calls())
+    }
+
+    /// The history of a memory machine.
+    pub(crate) fn history(&mut self) -> Option<History> {
+        Some(self.state.as_mut()?.memory()?.history())
     }
 
     /// Whether the map already reflects entries after `index`. That happens only while a node starts.
@@ -305,8 +317,22 @@ impl Machine {
         let (since, fuel) = (self.meta.active_since(), self.usage().fuel_burnt);
         let left_out =
             |entry: &MachineEntry| entry.settled_reply(self.traps.get(since, entry.index()));
-        let execute = self.state.as_mut().map(execute_in);
+        let recorded = self
+            .flush_points
+            .as_mut()
+            .map(|flush_points| &mut flush_points.commands);
+        let execute = self.state.as_mut().map(|state| {
+            |commands: &[Command], rules| {
+                state.incidents().watch();
+                let outcomes = execute_in(state)(commands, rules)?;
+                if let Some(recorded) = recorded {
+                    recorded.add(&commands[..outcomes.len()], rules);
+                }
+                Ok(outcomes)
+            }
+        });
         let handled = self.meta.admit(run, run[0].rules(), execute, left_out)?;
+        self.collect_failures(run[0].rules());
         applied.fuel += self.usage().fuel_burnt - fuel;
         for (entry, one) in run.iter().zip(handled) {
             let index = entry.index();

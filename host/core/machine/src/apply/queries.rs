@@ -1,7 +1,7 @@
 //! Queries of a state machine.
 
 use bytes::Bytes;
-use rkv_state::{Failed, Response, Stored};
+use rkv_state::{Failed, Response, Rules, Stored};
 use rkv_types::clock::Time;
 use rkv_types::{Failure, TrapKind};
 use rkv_wasm::Context;
@@ -128,7 +128,9 @@ impl Machine {
         let (Some(now), Some(state)) = (now.transpose()?, &mut self.state) else {
             return Ok(None);
         };
+        state.incidents().watch();
         let answers = state.query(now, caller, queries)?;
+        self.collect_failures(Rules::NEWEST);
         // A service records its own calls, and the queries of a store are known.
         let is_plain = self.meta.active.as_ref().is_some_and(|active| {
             !active.description.speaks(rkv_kv_api::PROTOCOL) && !self.meta.has_tables()

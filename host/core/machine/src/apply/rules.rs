@@ -57,6 +57,22 @@ impl Registry {
             .transpose()
     }
 
+    /// The rules that run beside a store with this metadata.
+    pub(crate) fn load_rules(&self, meta: &MachineMeta) -> Result<Vec<KeyRule>, MachineError> {
+        let mut rules = Vec::new();
+        for rule in meta.rules.values() {
+            rules.extend(self.load_rule(rule)?);
+            if let Some(version) = &rule.outgoing {
+                rules.push(KeyRule {
+                    pairs_since: rule.outgoing_since,
+                    is_outgoing: true,
+                    ..self.load_version(rule, version)?
+                });
+            }
+        }
+        Ok(rules)
+    }
+
     fn load_version(&self, rule: &Rule, version: &RuleVersion) -> Result<KeyRule, MachineError> {
         Ok(KeyRule {
             name: rule.name.clone(),
@@ -81,17 +97,6 @@ impl Machine {
             return Ok(());
         };
         let registry = &self.context.catalog.stores.registry;
-        let mut rules = Vec::new();
-        for rule in self.meta.rules.values() {
-            rules.extend(registry.load_rule(rule)?);
-            if let Some(version) = &rule.outgoing {
-                rules.push(KeyRule {
-                    pairs_since: rule.outgoing_since,
-                    is_outgoing: true,
-                    ..registry.load_version(rule, version)?
-                });
-            }
-        }
-        Ok(stored.set_rules(rules)?)
+        Ok(stored.set_rules(registry.load_rules(&self.meta)?)?)
     }
 }

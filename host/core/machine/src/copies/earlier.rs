@@ -147,13 +147,21 @@ impl Earlier {
         };
         let mut meta = &flush_points.last;
         let mut reader = reader_after(meta)?.ok_or(NoEarlier::NoState(copy.active.since))?;
-        for (earlier, undo, _) in flush_points.earlier.iter().rev() {
-            let Some(longer) = reader_after(earlier)?.filter(|_| meta.client_commands() > before)
+        let intervals = flush_points.earlier.0.iter().rev();
+        for interval in
+            intervals.take_while(|interval| interval.meta.active_since() == copy.active.since)
+        {
+            let Some(longer) =
+                reader_after(&interval.meta)?.filter(|_| meta.client_commands() > before)
             else {
                 break;
             };
-            map.take_back(undo);
-            (meta, reader) = (earlier, longer);
+            interval
+                .undos
+                .iter()
+                .rev()
+                .for_each(|undo| map.take_back(undo));
+            (meta, reader) = (&interval.meta, longer);
         }
         Ok(Self {
             reader,

@@ -1,6 +1,7 @@
 //! Copies of a machine's states, on which `rkv-trial` runs modules while the machine goes on.
 
 mod earlier;
+mod record;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use crate::error::{MachineError, on_thread};
 use crate::handle::MachineHandle;
 use crate::meta::{ActiveModule, MachineMeta};
 pub use earlier::{Earlier, NoEarlier};
+pub use record::{CallId, Record, Rewound};
 
 /// A machine with an active module, at one moment.
 #[derive(Debug)]

@@ -98,6 +98,14 @@ pub(crate) struct Freezing {
 }
 
 impl Machines {
+    /// The linear memory of all machines, in bytes.
+    pub fn memory_bytes(&self) -> u64 {
+        self.all()
+            .iter()
+            .map(|machine| machine.view().usage.memory_bytes)
+            .sum()
+    }
+
     /// A cluster with a main state machine and no module, until a snapshot is installed or entries are applied.
     ///
     /// # Errors

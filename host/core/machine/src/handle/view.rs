@@ -285,6 +285,10 @@ impl View {
     /// Problems with the module that do not prevent it from serving commands, one line each.
     pub fn warnings(&self) -> Vec<String> {
         let timers = self.paused_ms.map(|paused_ms| {
+            if paused_ms == rkv_state::HELD {
+                return "import: the machine refuses all calls until an import or a repair ends. If that was interrupted, repeat it, or keep \
+                        what it has written with `rkv machine retry`".to_owned();
+            }
             format!(
                 "timers: the module fails on what is due after the steady time of {paused_ms} ms, so its clock stands \
                  still there: nothing ends or begins by time until a module is activated. For the bundled store, run \

@@ -155,6 +155,11 @@ impl MachineMeta {
             };
             let mut key = key_of(command);
             let mut reply = left_out(entry);
+            if !self.is_stored() && command.caller.as_deref() == Some(rkv_state::EDITOR) {
+                reply.get_or_insert_with(|| {
+                    Reply::Rejected("a memory machine has no raw pairs".to_owned())
+                });
+            }
             if let (Some(own), Some(given)) = (&key, &command.idempotency_key) {
                 let known = self.replies.find(own, &command.bytes, key_ms);
                 let is_independent =

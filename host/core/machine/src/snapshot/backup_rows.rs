@@ -1,4 +1,4 @@
-//! Reads the rows of a service from a backup, without restoring the backup.
+//! Reads the pairs of a stored machine from a backup, without restoring the backup.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use super::backup::for_each_entry;
 
 /// The pairs of a stored machine in a backup. Each scan reads them from the first one.
 #[derive(Debug)]
-pub struct BackupPairs(Saved);
+pub struct BackupPairs(pub Saved);
 
 impl Pairs for BackupPairs {
     fn scan(&self, start: &[u8], end: &[u8], visit: Visit<'_>) -> io::Result<()> {
@@ -28,20 +28,25 @@ impl Pairs for BackupPairs {
 }
 
 impl super::Backup {
-    /// The pairs of the service with this name.
+    /// The pairs of the stored machine with this name, which is not a store.
     ///
     /// # Errors
-    /// Why the backup has no usable rows of that service.
-    pub fn service(&self, name: &str) -> Result<BackupPairs, String> {
+    /// Why the backup has no usable pairs of that machine.
+    pub fn pairs_of(&self, name: &str) -> Result<BackupPairs, String> {
         let services = || {
             self.machines()
-                .filter(|(_, meta)| meta.has_tables())
+                .filter(|(_, meta)| {
+                    meta.active.as_ref().is_some_and(|active| {
+                        active.description.stored
+                            && !active.description.speaks(rkv_kv_api::PROTOCOL)
+                    })
+                })
                 .map(|(name, _)| name)
         };
         let Some(name) = services().find(|service| service.as_str() == name) else {
             let names = rkv_schema::listed(services().map(|name| name.as_str()));
             return Err(format!(
-                "the backup has no service `{name}`. Its services: {names}"
+                "the backup has no service or stored machine `{name}`. It has: {names}"
             ));
         };
         let since = self.cluster().machines[name];

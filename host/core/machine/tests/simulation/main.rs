@@ -9,7 +9,7 @@
 //! disks                         with faulty disks: the snapshot policy, full disks, flipped bits, copies, no memory
 //! replica  checks               drives one node, and compares it with the model
 //! model  keys  rows             the expected behaviour of machines, idempotency keys and the guest
-//! rules                         the store with rules on keys, on a node with faults and on one without
+//! twins  rules  edits           a node with faults and one without: rules on keys, edits of raw pairs
 //! node                          the only file that knows the code under test
 //! store  modules  history       the disk and log of a node, the guest's versions, the history of a run
 //! ```
@@ -17,6 +17,7 @@
 mod checks;
 mod clients;
 mod disks;
+mod edits;
 mod fates;
 mod golden;
 mod history;
@@ -32,6 +33,7 @@ mod rows;
 mod rules;
 mod scenes;
 mod store;
+mod twins;
 mod uploads;
 mod world;
 

@@ -2,116 +2,18 @@
 
 use anyhow::ensure;
 use fastrand::Rng;
-use openraft::EntryPayload;
 use prost::Message;
-use rkv_guest_tools::guest;
 use rkv_kv_api::{Command as StoreCommand, command::Kind, etcd, prefix_end};
-use rkv_storage::TestDisk;
-use rkv_types::{Limits, MAIN_MACHINE, ModuleId, NodeInfo};
+use rkv_types::{Limits, MAIN_MACHINE, ModuleId};
 use rkv_wasm::Engine;
-use rkv_wire::{
-    Checkpoint, Command, Entry, LogId, Proposal, Reply, Rule, RuleVersion, StateSource, versions,
-};
+use rkv_wire::{Command, Proposal, Reply, Rule, RuleVersion, StateSource};
 
 use crate::Checked;
 use crate::modules::Modules;
-use crate::node::{Node, Purpose};
-use crate::store::{SECRET, Store};
-use crate::world::{Payload, at, plain_activation};
+use crate::twins::Twins;
+use crate::world::plain_activation;
 
 const STEPS: u64 = 600;
-
-/// Two nodes with the same log.
-struct Pair<'a> {
-    engine: &'a Engine,
-    log: Vec<Entry>,
-    steady: Node,
-    troubled: Option<Node>,
-    disk: TestDisk,
-}
-
-impl Pair<'_> {
-    fn troubled(&mut self) -> &mut Node {
-        self.troubled.as_mut().expect("the node runs")
-    }
-
-    fn push(&mut self, payload: Payload) -> Checked<Reply> {
-        let entry = Entry {
-            log_id: LogId::new_term_index(1, self.log.len() as u64),
-            payload,
-        };
-        self.log.push(entry.clone());
-        let (expected, reply) = (
-            self.steady.apply(entry.clone())?,
-            self.troubled().apply(entry)?,
-        );
-        ensure!(
-            reply == expected,
-            "entry {}: {reply:?} instead of {expected:?}",
-            self.log.len() - 1
-        );
-        Ok(reply)
-    }
-
-    fn propose(&mut self, proposal: Proposal) -> Checked<Reply> {
-        self.push(EntryPayload::Normal(proposal.into()))
-    }
-
-    fn upload(&mut self, name: &str) -> Checked<ModuleId> {
-        let bytes = guest(name);
-        let (module, size) = (rkv_storage::module_id(&bytes), bytes.len() as u64);
-        for (piece, offset) in bytes.chunks(1 << 18).zip((0..).step_by(1 << 18)) {
-            self.propose(Proposal::ModuleChunk {
-                module,
-                offset,
-                bytes: piece.to_vec().into(),
-            })?;
-        }
-        self.propose(Proposal::ModuleCommit { module, size })?;
-        Ok(module)
-    }
-
-    /// Ends the process of the troubled node. With `is_wiped`, the next process starts from the other node's snapshot.
-    fn restart(&mut self, rng: &mut Rng, is_wiped: bool) -> Checked {
-        self.disk.kill();
-        self.troubled = None;
-        self.disk.power_failure(rng.u64(..));
-        if is_wiped {
-            self.disk = TestDisk::default();
-        }
-        let (mut node, applied) = Node::open(Store::on_test_disk(&self.disk, 2)?, self.engine)?;
-        if is_wiped {
-            node.install(&self.steady.begin_snapshot(Purpose::Peer).finish()?)?;
-            node.purge()?;
-        } else {
-            node.hand_over(
-                &self.log[applied.map_or(0, |index| at(index) + 1)..],
-                |_, _| {},
-            )?;
-            node.settle()?;
-        }
-        self.troubled = Some(node);
-        Ok(())
-    }
-
-    /// Compares the digests of the states, with the private pairs of the rules.
-    fn compare(&mut self) -> Checked {
-        self.propose(Proposal::Checkpoint(Checkpoint {
-            snapshot: true,
-            ..Checkpoint::default()
-        }))?;
-        let digest = |node: &mut Node| {
-            node.begin_snapshot(Purpose::Kept).finish()?;
-            anyhow::Ok(node.checkpoint(MAIN_MACHINE)?.state)
-        };
-        let (expected, found) = (digest(&mut self.steady)?, digest(self.troubled())?);
-        ensure!(
-            expected.is_some() && found == expected,
-            "{found:?} instead of {expected:?}"
-        );
-        Ok(())
-    }
-}
 
 fn some_command(rng: &mut Rng) -> Vec<u8> {
     let key = format!("{}/{}", rng.char('a'..='c'), rng.u32(..30));
@@ -157,24 +59,11 @@ fn some_rule(rng: &mut Rng, [quota, wild]: [ModuleId; 2]) -> Rule {
 
 /// Returns the codes of all refusals.
 fn walk(seed: u64, engine: &Engine) -> Checked<Vec<u32>> {
-    let (mut rng, disk) = (Rng::with_seed(seed), TestDisk::default());
-    let steady_disk = TestDisk::default();
-    let open = |disk, id| anyhow::Ok(Node::open(Store::on_test_disk(disk, id)?, engine)?.0);
-    let mut pair = Pair {
-        engine,
-        log: Vec::new(),
-        steady: open(&steady_disk, 1)?,
-        troubled: Some(open(&disk, 2)?),
-        disk,
-    };
-    let nodes = std::collections::BTreeMap::from([1, 2].map(|id| (id, NodeInfo::default())));
-    pair.push(EntryPayload::Membership(nodes.into()))?;
-    for raise in versions::raising(0, versions::newest_log(), SECRET) {
-        pair.propose(raise)?;
-    }
+    let mut rng = Rng::with_seed(seed);
+    let mut twins = Twins::start(engine)?;
     let (store, rules) = (
-        pair.upload("store")?,
-        [pair.upload("quota")?, pair.upload("wild-ts")?],
+        twins.upload("store")?,
+        [twins.upload("quota")?, twins.upload("wild-ts")?],
     );
     let activation = |state| {
         Proposal::Activate(plain_activation(
@@ -187,14 +76,14 @@ fn walk(seed: u64, engine: &Engine) -> Checked<Vec<u32>> {
             engine,
         ))
     };
-    let first = pair.propose(activation(StateSource::Reset))?;
+    let first = twins.propose(activation(StateSource::Reset))?;
     ensure!(matches!(first, Reply::Activated { .. }), "{first:?}");
     // Each start of a rule then takes several steps.
     for number in 0..1_200 {
         let bytes = StoreCommand::put(format!("a/old/{number}"), "")
             .encode_to_vec()
             .into();
-        pair.propose(Proposal::Command(Command {
+        twins.propose(Proposal::Command(Command {
             bytes,
             ..Command::default()
         }))?;
@@ -204,7 +93,7 @@ fn walk(seed: u64, engine: &Engine) -> Checked<Vec<u32>> {
         match rng.u8(..100) {
             0..5 => {
                 let mut rule = some_rule(&mut rng, rules);
-                if let Some(old) = pair
+                if let Some(old) = twins
                     .steady
                     .view(MAIN_MACHINE)?
                     .rules
@@ -213,26 +102,26 @@ fn walk(seed: u64, engine: &Engine) -> Checked<Vec<u32>> {
                 {
                     (rule.outgoing, rule.outgoing_since) = (old.current.clone(), old.pairs_since);
                 }
-                pair.propose(Proposal::SetRule(Box::new(rule)))?;
+                twins.propose(Proposal::SetRule(Box::new(rule)))?;
             }
-            5..8 => pair.restart(&mut rng, false)?,
-            8 => pair.restart(&mut rng, true)?,
-            9 => drop(pair.propose(activation(StateSource::Migrate))?),
-            10..12 => pair.compare()?,
-            12..16 => drop(pair.troubled().flush()),
+            5..8 => twins.restart(&mut rng, false)?,
+            8 => twins.restart(&mut rng, true)?,
+            9 => drop(twins.propose(activation(StateSource::Migrate))?),
+            10..12 => twins.compare()?,
+            12..16 => drop(twins.troubled().flush()),
             _ => {
                 let command = Command {
                     bytes: some_command(&mut rng).into(),
                     steady_ms: step * 100,
                     ..Command::default()
                 };
-                if let Reply::Refused(failure) = pair.propose(Proposal::Command(command))? {
+                if let Reply::Refused(failure) = twins.propose(Proposal::Command(command))? {
                     codes.push(failure.code);
                 }
             }
         }
     }
-    pair.compare()?;
+    twins.compare()?;
     Ok(codes)
 }
 

@@ -1,5 +1,6 @@
 //! Plain types that all other folders share: requests, errors, and what a node reports about itself.
 
+mod ask_error;
 mod batch;
 mod client_command;
 mod cluster_view;
@@ -12,6 +13,7 @@ mod node_status;
 mod propose_error;
 mod rounds;
 
+pub use ask_error::AskError;
 pub(crate) use batch::receive_batch;
 pub use client_command::ClientCommand;
 pub use cluster_view::ClusterView;
@@ -23,6 +25,6 @@ pub use member_change::{ChangeError, Declined, MemberChange, Newcomer};
 pub use membership_error::MembershipError;
 pub use node_status::Receiving;
 pub use node_status::{ClusterStatus, Leadership, NodeStatus, Role, Serving};
-pub use propose_error::ProposeError;
+pub use propose_error::{FailedAt, ProposeError};
 pub use rkv_storage::SetBack;
 pub use rounds::{Pace, serve_in_rounds};

@@ -1,7 +1,32 @@
 //! Why a proposal was not acknowledged.
 
+use std::fmt;
+
 use rkv_machine::MAX_KEYS;
 use rkv_types::{Failure, LogIndex, NodeId, NodeInfo, TrapKind};
+
+/// The machine and the log index of a command that has trapped or thrown. Empty for any other refusal.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FailedAt(pub Option<Box<(String, LogIndex)>>);
+
+impl FailedAt {
+    /// The log index.
+    pub fn index(&self) -> Option<LogIndex> {
+        self.0.as_ref().map(|place| place.1)
+    }
+}
+
+/// The end of an error's text.
+impl fmt::Display for FailedAt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.as_deref().map_or(Ok(()), |(machine, index)| {
+            write!(
+                f,
+                ". `rkv machine replay {machine} --index {index}` shows where and why"
+            )
+        })
+    }
+}
 
 /// Why a proposal was not acknowledged. Only after [`Self::Unknown`] may the command still take effect.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -58,11 +83,11 @@ pub enum ProposeError {
     #[error("the leader's state is quarantined: {0}")]
     Quarantined(String),
     /// The module refused the command. Every node gets the same result.
-    #[error("the module refused the command: {} (code {})", .0.message, .0.code)]
-    Refused(Failure),
+    #[error("the module refused the command: {} (code {}){}", .0.message, .0.code, .1)]
+    Refused(Failure, FailedAt),
     /// The command trapped and had no effect.
-    #[error("the command failed: {}", .0.explained())]
-    Trapped(TrapKind),
+    #[error("the command failed: {}{}", .0.explained(), .1)]
+    Trapped(TrapKind, FailedAt),
     /// No module is active yet. The command had no effect.
     #[error("no state machine module is active yet")]
     NoModule,

@@ -172,8 +172,8 @@ impl Commands {
         self.slices.record(fuel, after.commands - before.commands);
         let mut traps = 0;
         for (reply, disk_limit) in replies.into_iter().zip(disk_limits) {
-            traps += u32::from(matches!(reply, Ok(Reply::Trapped(_))));
-            batch.push(reply.and_then(|reply| self.outcome_of(reply, disk_limit)));
+            traps += u32::from(matches!(reply, Ok((_, Reply::Trapped(_)))));
+            batch.push(reply.and_then(|(index, reply)| self.outcome_of(index, reply, disk_limit)));
         }
         if traps > 0 {
             drop(room);

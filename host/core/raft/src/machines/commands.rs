@@ -11,12 +11,12 @@ use super::admission::{Class, Room, Verdict, Wait, decide};
 use super::slices::Slices;
 use super::steady_clock::{self, SteadyClock};
 use super::trap_throttle::TrapThrottle;
-use crate::base::{ClientCommand, ProposeError};
+use crate::base::{ClientCommand, FailedAt, ProposeError};
 use crate::node::{InFlight, RaftNode};
 use crate::peers::{ForwardPool, Forwarder, Target};
 use rkv_auth::Change;
-use rkv_machine::{MachineHandle, View};
-use rkv_types::{TrapKind, clock};
+use rkv_machine::{MachineHandle, View, is_exception};
+use rkv_types::{LogIndex, TrapKind, clock};
 use rkv_wire::{Command, Proposal, Reply};
 
 /// The pause before a command that found no leader is tried again.
@@ -199,7 +199,7 @@ impl Commands {
             self.throttle_traps(1, timeout.saturating_sub(proposed_at.elapsed()))
                 .await;
         }
-        self.outcome_of(reply, disk_limit)
+        self.outcome_of(index, reply, disk_limit)
     }
 
     /// Delays the response to commands that have trapped. `left` is the time that their client still waits.
@@ -212,9 +212,21 @@ impl Commands {
     /// `disk_limit` is the growth that the disks have allowed the command, if they have limited it.
     pub(super) fn outcome_of(
         &self,
+        index: LogIndex,
         reply: Reply,
         disk_limit: Option<u64>,
     ) -> Result<Bytes, ProposeError> {
+        let place = || FailedAt(Some(Box::new((self.handle.name().to_string(), index))));
+        let has_thrown = |failure| {
+            self.handle
+                .active()
+                .is_some_and(|active| is_exception(&active.description, failure))
+        };
+        if let Reply::Refused(failure) = &reply
+            && has_thrown(failure)
+        {
+            return Err(ProposeError::Refused(failure.clone(), place()));
+        }
         match (reply, disk_limit) {
             // A change of users has no response.
             (Reply::Done, _) => Ok(Bytes::new()),
@@ -224,6 +236,7 @@ impl Commands {
             (Reply::Trapped(TrapKind::OverQuota), _) => {
                 Err(self.over_quota(TrapKind::OverQuota.to_string()))
             }
+            (Reply::Trapped(kind), _) => Err(ProposeError::Trapped(kind, place())),
             (reply, _) => response(reply),
         }
     }
@@ -312,6 +325,11 @@ impl Commands {
         admitted.map_err(|_| ProposeError::Loading)
     }
 
+    /// Fails during an upgrade, when some nodes would pass changes of raw pairs to the module.
+    pub fn expect_edits(&self) -> Result<(), ProposeError> {
+        self.node.expect_log_version(rkv_wire::versions::EDITS_LOG)
+    }
+
     /// Waits for the commands that this leader has proposed, and proposes no more until the guard is dropped.
     pub async fn pause(&self) -> OwnedRwLockWriteGuard<()> {
         Arc::clone(&self.gate).write_owned().await
@@ -389,12 +407,12 @@ const QUOTA_ADVICE: &str = "delete data (for keys, then run `rkv compact`), or r
 fn response(reply: Reply) -> Result<Bytes, ProposeError> {
     match reply {
         Reply::Response(response) => Ok(response),
-        Reply::Refused(failure) => Err(ProposeError::Refused(failure)),
+        Reply::Refused(failure) => Err(ProposeError::Refused(failure, FailedAt::default())),
         Reply::Trapped(kind @ TrapKind::OverQuota) => Err(ProposeError::OverQuota {
             reason: kind.to_string(),
             advice: QUOTA_ADVICE.to_owned(),
         }),
-        Reply::Trapped(kind) => Err(ProposeError::Trapped(kind)),
+        Reply::Trapped(kind) => Err(ProposeError::Trapped(kind, FailedAt::default())),
         Reply::NoModule => Err(ProposeError::NoModule),
         Reply::Rejected(reason) => Err(ProposeError::Rejected(reason)),
         Reply::Unapplied(reason) => Err(ProposeError::Unknown(reason)),

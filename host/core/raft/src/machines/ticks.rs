@@ -167,7 +167,7 @@ impl Commands {
             let started = Instant::now();
             match self.tick().await {
                 Ok(()) => pause = burst.pause(&self.handle.view(), started.elapsed()),
-                Err(ProposeError::Trapped(kind)) => {
+                Err(ProposeError::Trapped(kind, _)) => {
                     tracing::error!(%kind, wake_ms, "the module failed when it had to do what is due");
                     // Every command would trap on the same timer, so pause the clock. This needs
                     // all nodes to run a build that knows the entry.

@@ -138,7 +138,7 @@ impl RaftNode {
     pub async fn change_authorities(&self, kind: Kind) -> Result<(), ProposeError> {
         match self.propose(Proposal::Auth(kind.into())).await? {
             Reply::Done => Ok(()),
-            Reply::Refused(failure) => Err(ProposeError::Refused(failure)),
+            Reply::Refused(failure) => Err(ProposeError::Refused(failure, Default::default())),
             _ => Err(ProposeError::Unknown("the reply was lost".to_owned())),
         }
     }

@@ -62,7 +62,7 @@ impl RaftNode {
         entries: Vec<Content>,
         weight: usize,
         until: Instant,
-    ) -> Result<Vec<Result<Reply, ProposeError>>, ProposeError> {
+    ) -> Result<Vec<Result<(LogIndex, Reply), ProposeError>>, ProposeError> {
         let _permits = self.begin_proposals(weight.min(self.max_in_flight))?;
         let (timeout, mut queued) = (until - Instant::now(), Vec::new());
         let queue = async {
@@ -77,7 +77,7 @@ impl RaftNode {
             if written.is_err() {
                 self.recorder.failed_proposals.inc();
             }
-            replies.push(written.map(|(_, reply)| reply));
+            replies.push(written);
         }
         Ok(replies)
     }

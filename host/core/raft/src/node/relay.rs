@@ -7,6 +7,7 @@ use rkv_net::stream::NetStream;
 use rkv_types::NodeId;
 
 use super::RaftNode;
+use crate::base::AskError;
 use crate::peers::{Lane, Target, dial};
 
 /// Most requests to the leader end sooner, and so never watch openraft's metrics, which change with every entry.
@@ -30,6 +31,18 @@ impl RaftNode {
                 None
             }
         }
+    }
+
+    /// A connection to another member for one HTTP request.
+    ///
+    /// # Errors
+    /// If there is no such member, or it does not answer.
+    pub async fn connect_to(&self, id: NodeId) -> Result<NetStream, AskError> {
+        let member = self.view().membership().get_node(&id).cloned();
+        let target = Target::of(id, &member.ok_or(AskError::NoMember(id))?);
+        let dialed = dial(&self.local, &target, Lane::Http).await;
+        let (connection, _) = dialed.map_err(|error| AskError::NoAnswer(id, error.to_string()))?;
+        Ok(connection.into_inner())
     }
 
     /// Waits until the current leader's id satisfies `condition`, or this node is shut down.

@@ -3,7 +3,7 @@
 //! The store reports its changes during a call, and the rules judge them after that call, in the same transaction. A rule's
 //! private pairs follow from the changes that the rule has seen. So a new rule first reads the existing keys, one step at each
 //! tick, and a rule that has missed a change starts again with no pairs. While a new version reads the keys, the *outgoing*
-//! version goes on judging with its complete pairs.
+//! version keeps checking writes, with its complete pairs.
 //!
 //! Everything here depends only on the log: the progress of each rule is in the map, and the instances end at each flush point.
 //! The constants and the texts of failures decide results, so changing them needs a new log version.
@@ -60,7 +60,7 @@ pub struct Violation {
     pub failure: Failure,
 }
 
-/// What a step through the existing keys has found.
+/// The result of one step through the existing keys.
 #[derive(Debug, Default)]
 pub struct Scanned {
     /// The number of keys that the rule has judged.

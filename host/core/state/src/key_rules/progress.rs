@@ -1,4 +1,4 @@
-//! What the host keeps for rules in the store's map. Numbers in keys have the highest byte first.
+//! The host's bookkeeping for rules, in the store's map. Numbers in keys have the highest byte first.
 //!
 //! | key | value |
 //! | --- | --- |

@@ -258,7 +258,7 @@ impl Running {
         }
     }
 
-    /// What the client is told. A rule's own code never passes for one of the store's.
+    /// The refusal for the client. A rule's own code never passes for one of the store's.
     fn failure_of(&self, objection: Objection, reports: &[Report]) -> Failure {
         let name = &self.rule.name;
         let (code, message) = match objection {

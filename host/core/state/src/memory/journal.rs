@@ -27,6 +27,8 @@ pub(super) struct Journal {
     spool: Spool,
     /// The runs after the last block.
     open: Vec<u8>,
+    /// The index of the last command.
+    pub(super) last_index: u64,
 }
 
 impl Journal {
@@ -34,11 +36,16 @@ impl Journal {
         Self {
             spool: Spool::new(scratch),
             open: Vec::new(),
+            last_index: 0,
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.open.is_empty() && self.spool.bytes() == 0
+        self.bytes() == 0
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.open.len() as u64 + self.spool.bytes()
     }
 
     pub(super) fn add(&mut self, run: Run<'_>, outcomes: &[Outcome]) {
@@ -62,6 +69,7 @@ impl Journal {
             }
             self.open.put_slice(caller.unwrap_or_default().as_bytes());
             self.open.put_slice(&command.bytes);
+            self.last_index = context.index;
         }
         if self.open.len() >= BLOCK_BYTES {
             self.seal();

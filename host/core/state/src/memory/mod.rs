@@ -6,6 +6,7 @@
 mod attempts;
 mod calls;
 mod frozen;
+mod history;
 mod journal;
 mod past;
 mod room;
@@ -24,12 +25,13 @@ use rkv_wasm::{Allowance, Context, Fault, Instance, Snapshot};
 
 pub use calls::Proof;
 use frozen::FrozenMemory;
+pub use history::History;
 use past::Past;
 pub use room::fuel_with_slack;
 
 use crate::{
-    Calls, Command, Failed, Frozen, Opening, Outcome, Refusal, Response, Rules, Saved, Setup,
-    State, StateError, Usage,
+    Calls, Command, Failed, Frozen, Incident, Incidents, Opening, Outcome, Refusal, Response,
+    Rules, Saved, Setup, State, StateError, Usage,
 };
 
 /// A module that keeps its state in its heap.
@@ -40,6 +42,7 @@ pub struct Memory {
     /// How many of the next commands are applied one at a time, because their run has faulted.
     singly: usize,
     calls: Arc<Calls>,
+    incidents: Incidents,
 }
 
 /// The data that frozen states share with the live state.
@@ -91,6 +94,7 @@ impl Memory {
             }),
             singly: 0,
             calls: Arc::default(),
+            incidents: Incidents::default(),
         })
     }
 
@@ -155,12 +159,25 @@ impl Memory {
         self.usage.rebuilds += 1;
     }
 
+    /// Notes a trap. `logged` is the position in the module's log before the call.
+    fn note_trap(&mut self, kind: Option<Kind>, input: Command, failed: &Failed, logged: u64) {
+        let setup = &self.shared.setup;
+        self.incidents.add(Incident {
+            kind,
+            input,
+            failed: failed.clone(),
+            stack: setup.module.messages().last_error_after(logged),
+            fuel: setup.limits.fuel_per_entry,
+        });
+    }
+
     fn answer(
         &mut self,
         now: Context,
         caller: Option<&str>,
         queries: &[&[u8]],
     ) -> Result<Vec<Response>, StateError> {
+        let logged = self.incidents.begin(&self.shared.setup.module);
         let mut answers = self.with_instance(|instance| instance.query_as(caller, now, queries))?;
         if queries.len() == 1 && answers == Err(OUT_OF_FUEL) {
             // Another node may answer it from its caches.
@@ -187,8 +204,17 @@ impl Memory {
         let machine = self.shared.setup.machine.as_deref();
         tracing::warn!(machine, queries = queries.len(), %fault, "queries failed");
         self.recover()?;
-        if let [_] = queries {
-            return Ok(vec![Err(trapped(&fault))]);
+        if let [query] = queries {
+            let failed = trapped(&fault);
+            if let Some(logged) = logged {
+                self.note_trap(
+                    Some(Kind::Query),
+                    Command::unlogged(now, caller, query.to_vec()),
+                    &failed,
+                    logged,
+                );
+            }
+            return Ok(vec![Err(failed)]);
         }
         let mut answers = Vec::with_capacity(queries.len());
         for query in queries {
@@ -201,7 +227,19 @@ impl Memory {
 impl State for Memory {
     fn apply(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError> {
         let (started, rebuilds) = (Instant::now(), self.usage.rebuilds);
+        let logged = self.incidents.begin(&self.shared.setup.module);
         let outcomes = self.apply_until_trap(run, rules)?;
+        if let (Some(logged), Some(Err(failed @ Failed::Trapped(_)))) =
+            (logged, outcomes.last().map(|last| &last.response))
+        {
+            let command = run[outcomes.len() - 1].clone();
+            self.note_trap(
+                (!command.bytes.is_empty()).then_some(Kind::Command),
+                command,
+                failed,
+                logged,
+            );
+        }
         if self.usage.rebuilds != rebuilds {
             self.usage.recovery = started.elapsed();
         }
@@ -228,6 +266,10 @@ impl State for Memory {
 
     fn calls(&self) -> Arc<Calls> {
         Arc::clone(&self.calls)
+    }
+
+    fn incidents(&mut self) -> &mut Incidents {
+        &mut self.incidents
     }
 
     fn memory(&mut self) -> Option<&mut Memory> {

@@ -18,7 +18,9 @@ pub(super) type Moment = u64;
 pub(super) struct Past {
     /// The state before the first journal, which the module is known to be able to read. `None` for an
     /// empty state.
-    origin: Option<Saved>,
+    pub(super) origin: Option<Saved>,
+    /// The last command of the journals that were dropped.
+    pub(super) covered: u64,
     first: Moment,
     /// A later state that makes rebuilds faster. The module may not be able to read it.
     shortcut: Option<(Moment, Saved)>,
@@ -69,11 +71,23 @@ impl Past {
     pub(super) fn new(setup: &Setup, origin: Option<Saved>) -> Self {
         Self {
             origin,
+            covered: 0,
             first: 0,
             shortcut: None,
             sealed: VecDeque::new(),
             open: Journal::new(setup.scratch.clone()),
         }
+    }
+
+    pub(super) fn without_shortcut(&self) -> Self {
+        Self {
+            shortcut: None,
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn journals(&self) -> impl Iterator<Item = &Journal> {
+        self.sealed.iter().chain([&self.open])
     }
 
     /// Adds commands that the module has applied in one call.
@@ -97,7 +111,11 @@ impl Past {
         let Some(journals) = moment.checked_sub(self.first) else {
             return;
         };
-        self.sealed.drain(..journals as usize);
+        let dropped = self.sealed.drain(..journals as usize);
+        self.covered = dropped
+            .map(|journal| journal.last_index)
+            .max()
+            .unwrap_or(self.covered);
         (self.origin, self.first) = (Some(saved), moment);
         self.shortcut.take_if(|(at, _)| *at <= moment);
     }
@@ -157,11 +175,10 @@ impl Past {
         }
         let (restore_fuel, mut commands) = (instance.fuel_burnt(), 0);
         let skipped = (route.moment - self.first) as usize;
-        let sealed = self.sealed.iter().skip(skipped);
         instance.allow(room::replay(&setup.limits, restore_fuel));
         // These commands have logged their messages already.
         instance.set_muted(true);
-        for journal in sealed.chain([&self.open]) {
+        for journal in self.journals().skip(skipped) {
             journal.replay(|run, expected| {
                 let outcomes = route.apply(setup, &mut instance, commands, run)?;
                 commands += run.commands.len();

@@ -7,6 +7,7 @@
 
 mod accounts;
 mod calls;
+mod edits;
 mod frozen;
 mod recording;
 mod rehearsal;
@@ -14,6 +15,7 @@ mod ruled;
 mod takeover;
 #[cfg(test)]
 mod tests;
+mod timers;
 mod transfer;
 
 use std::sync::Arc;
@@ -28,6 +30,7 @@ use rkv_wasm::{
 
 pub use accounts::Accounts;
 pub use calls::{CallTotals, Calls, function_of};
+pub use edits::{EDITOR, Edit, Edits, HELD};
 pub use frozen::frozen_map;
 pub use recording::{Call, Recording, Step};
 pub use rehearsal::Effects;
@@ -37,8 +40,8 @@ pub use transfer::read_portable;
 
 use crate::key_rules::RuleSet;
 use crate::{
-    Command, DiskPressure, Failed, Frozen, MapUsage, Outcome, Response, Rules, Saved, Setup, State,
-    StateError, Usage,
+    Command, DiskPressure, Failed, Frozen, Incidents, MapUsage, Outcome, Response, Rules, Saved,
+    Setup, State, StateError, Usage,
 };
 
 // A flush point is due after this many commands or this much fuel, or when the map needs one. These values affect
@@ -47,9 +50,6 @@ const FLUSH_POINT_COMMANDS: u64 = 32_768;
 const FLUSH_POINT_FUEL: u64 = 2_000_000_000;
 /// The fuel between flush points with [`Rules::bounds_calls`]. A restart after a crash replays up to three such intervals.
 const BOUNDED_FLUSH_POINT_FUEL: u64 = 300_000_000;
-
-/// The number of consecutive traps of `wake` after which the clock is paused.
-const WAKE_ATTEMPTS: u32 = 3;
 
 /// How long the rollback state is kept, in steady time from the first command after the activation.
 pub const ROLLBACK_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -76,6 +76,7 @@ pub struct Stored {
     recording: Recording,
     timer_trap: Option<TrapKind>,
     rules: RuleSet,
+    incidents: Incidents,
 }
 
 /// The result of a transaction, or the reason why it was undone.
@@ -96,6 +97,7 @@ impl Stored {
             recording: Recording::default(),
             timer_trap: None,
             rules: RuleSet::default(),
+            incidents: Incidents::default(),
         }
     }
 
@@ -187,9 +189,16 @@ impl Stored {
         let room = self.access().disk_room.unwrap_or(u64::MAX);
         let allowed = kept(self) + room.clamp(MIN_KEPT_ROOM, MAX_ROLLBACK_BYTES);
         let done = self.transaction(|this| {
-            match this.attempt(quota_bytes, |instance, map| {
-                instance.apply(map, now, caller, bytes)
-            })? {
+            let attempted = if caller == Some(EDITOR) {
+                this.edit(quota_bytes, bytes)?
+            } else if let Some(refusal) = this.refusal_while_held() {
+                Err(refusal)
+            } else {
+                this.attempt(quota_bytes, |instance, map| {
+                    instance.apply(map, now, caller, bytes)
+                })?
+            };
+            match attempted {
                 Ok(_) if kept(this) > allowed => Ok(Err(Failed::Trapped(TrapKind::OverQuota))),
                 Ok(result) => Ok(this.judge(now, Cause::Command, caller)?.map(|()| result)),
                 failed => Ok(failed),
@@ -226,49 +235,14 @@ impl Stored {
         }
     }
 
-    /// One call of `wake`, which may exceed the quota by a tenth.
-    fn attempt_wake(&mut self, now: Context, traps: u32) -> Done<Vec<Event>> {
-        let quota_bytes = self.setup.limits.quota_bytes;
-        let quota_bytes = quota_bytes.saturating_add(quota_bytes / 10);
-        self.attempt(quota_bytes, |instance, map| {
-            instance.wake(map, now, traps).map(Ok)
-        })
-    }
-
     /// Calls the instance for queries. Also returns the fuel of the call.
     fn ask(&mut self, now: Context, caller: Option<&str>, query: &[u8]) -> (Done<Vec<u8>>, u64) {
+        if let Some(refusal) = self.refusal_while_held() {
+            return (Ok(Err(refusal)), 0);
+        }
         in_instance(&self.setup, &mut self.for_queries, |instance| {
             instance.query(&mut self.access, now, caller, query)
         })
-    }
-
-    /// Calls the module's `wake` to run the work that is due. After `WAKE_ATTEMPTS` failures, pauses the clock at
-    /// `now`.
-    fn wake(&mut self, now: Context) -> Result<Vec<Event>, StateError> {
-        self.access().map.wake_at(None);
-        for traps in 0..WAKE_ATTEMPTS {
-            let wake = |this: &mut Self| this.transaction(|this| this.attempt_wake(now, traps));
-            match self.recorded(None, now, None, &[], wake)? {
-                Ok(events) => {
-                    // After the transaction, so that no rule can undo an expiry.
-                    let _cannot_refuse = self.judge(now, Cause::Expiry, None)?;
-                    self.settle_rules(true)?;
-                    return Ok(events);
-                }
-                Err(failed) => {
-                    let (machine, index) = (self.setup.machine.as_deref(), now.index);
-                    tracing::warn!(machine, index, traps, ?failed, "a timer failed");
-                    if let Failed::Trapped(kind) = failed {
-                        self.timer_trap = Some(kind);
-                    }
-                }
-            }
-        }
-        let map = &mut self.access().map;
-        // Keep the work due, so that the next module runs it.
-        map.wake_at(Some(now.time.steady_ms));
-        map.pause_clock(Some(now.time.steady_ms));
-        Ok(Vec::new())
     }
 
     fn apply_one(&mut self, command: &Command) -> Result<Outcome, StateError> {
@@ -330,8 +304,8 @@ impl Stored {
             } else {
                 events.append(&mut own);
             }
-            if rkv_schema::reply_exception(&response).is_some() {
-                self.calls.add_exception(calls::function_of(caller, bytes));
+            if let Some(message) = rkv_schema::reply_exception(&response) {
+                self.note_reply_exception(command, message);
             }
             response
         });
@@ -379,7 +353,10 @@ impl State for Stored {
         let mut outcomes = Vec::with_capacity(run.len());
         for command in run {
             self.access().salt = rules.isolates_draws.then(|| command.salt());
+            let fuel = self.fuel_burnt;
             let outcome = self.apply_one(command)?;
+            self.incidents
+                .end_entry(command.context.index, self.fuel_burnt - fuel);
             self.access().salt = None;
             let has_trapped = matches!(outcome.response, Err(Failed::Trapped(_)));
             outcomes.push(outcome);
@@ -446,6 +423,10 @@ impl State for Stored {
 
     fn calls(&self) -> Arc<Calls> {
         Arc::clone(&self.calls)
+    }
+
+    fn incidents(&mut self) -> &mut Incidents {
+        &mut self.incidents
     }
 
     fn stored(&mut self) -> Option<&mut Stored> {

@@ -4,11 +4,12 @@ use std::time::Instant;
 
 use rkv_map::{Changes, Map};
 use rkv_schema::{Kind, describes_types, is_row_or_entry};
+use rkv_types::Failure;
 use rkv_wasm::{Context, Event};
 
 use super::recording::{Call, Recording};
 use super::{Done, Stored, calls};
-use crate::{Failed, Response, Rules, StateError};
+use crate::{Command, EXCEPTION, Failed, Incident, Response, Rules, StateError};
 
 /// All that a call has done.
 #[derive(Debug)]
@@ -45,18 +46,31 @@ impl Stored {
         message: &[u8],
         call: impl FnOnce(&mut Self) -> Done<T>,
     ) -> Done<T> {
+        let (logged, fuel) = (self.incidents.begin(&self.setup.module), self.fuel_burnt);
+        let note = |this: &mut Self, failed: Option<&Failed>| {
+            if let Some(logged) = logged.filter(|_| failed.is_some() || kind.is_none()) {
+                this.note_failure(
+                    kind,
+                    || Command::unlogged(context, caller, message.to_vec()),
+                    failed,
+                    (logged, fuel),
+                );
+            }
+        };
         if !self.is_service() {
             let result = call(self)?;
+            note(self, result.as_ref().err());
             self.calls.count(kind, [result.as_ref().err()]);
             return Ok(result);
         }
         self.map_mut().watch();
-        let (started, fuel) = (Instant::now(), self.fuel_burnt);
+        let started = Instant::now();
         let done = call(self);
         let function = kind.map_or(calls::TIMERS, |_| calls::function_of(caller, message));
         let burnt = self.fuel_burnt - fuel;
         (self.calls).record(function, &done, started.elapsed(), burnt);
         let result = done?;
+        note(self, result.as_ref().err());
         let (failed, limit) = (result.as_ref().err(), self.setup.limits.fuel_per_entry);
         self.calls.charge(caller, function, failed, burnt, limit);
         let changes = self.changes_of(&result);
@@ -75,6 +89,51 @@ impl Stored {
         });
         self.recording.add(call, changes);
         Ok(result)
+    }
+
+    /// Adds an incident if the call has trapped or thrown. The last pair has the position in the module's log and the fuel before the call.
+    fn note_failure(
+        &mut self,
+        kind: Option<Kind>,
+        input: impl FnOnce() -> Command,
+        failed: Option<&Failed>,
+        (logged, fuel): (u64, u64),
+    ) {
+        let module = &self.setup.module;
+        if failed.map_or(!self.is_service(), |failed| {
+            !failed.is_fault(module.description())
+        }) {
+            return;
+        }
+        let stack = module.messages().last_error_after(logged);
+        // A service catches the exception of a timer, logs it, and sets the timer aside.
+        let caught =
+            || (!stack.is_empty()).then(|| exception("a timer has logged an error".to_owned()));
+        if let Some(failed) = failed.cloned().or_else(caught) {
+            let (input, fuel) = (input(), self.fuel_burnt - fuel);
+            self.incidents.add(Incident {
+                kind,
+                input,
+                failed,
+                stack,
+                fuel,
+            });
+        }
+    }
+
+    /// Notes that the reply function of an outbox has thrown. Its command succeeds all the same.
+    pub(super) fn note_reply_exception(&mut self, command: &Command, message: String) {
+        self.calls.add_exception(calls::function_of(
+            command.caller.as_deref(),
+            &command.bytes,
+        ));
+        self.incidents.add(Incident {
+            kind: Some(Kind::Command),
+            input: command.clone(),
+            failed: exception(message),
+            stack: String::new(),
+            fuel: 0,
+        });
     }
 
     /// The changes since [`Map::watch`]. A call that has failed is undone.
@@ -131,6 +190,13 @@ impl Stored {
             changes,
         })
     }
+}
+
+fn exception(message: String) -> Failed {
+    Failed::Refused(Failure {
+        code: EXCEPTION,
+        message,
+    })
 }
 
 /// Whether a row or an entry of an index has changed.

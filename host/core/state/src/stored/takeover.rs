@@ -99,7 +99,12 @@ impl Stored {
             map.go_back(&past)?;
         }
         let old = self.run_with(setup);
+        // An import may go on after a higher quota.
+        let stays_held = self.is_held() && how.back_to.is_none() && self.takes_edits();
         let adopted = self.adopt(rules, now, Some(&before));
+        if stays_held {
+            self.map_mut().pause_clock(Some(super::HELD));
+        }
         let changes = self.map_mut().take_changes();
         if adopted.is_ok() {
             self.record_activation(changes);

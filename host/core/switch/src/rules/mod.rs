@@ -29,7 +29,7 @@ const START_POLL: Duration = Duration::from_millis(20);
 /// The time for listing violations. `rkv` waits for two minutes.
 const SURVEY_TIME: Duration = Duration::from_secs(100);
 
-/// What a rule is to run.
+/// The requested code of a rule.
 #[derive(Debug, Clone)]
 pub struct RuleModule {
     /// The uploaded module.
@@ -78,7 +78,7 @@ pub struct RuleRequest {
     pub is_tried: bool,
     /// The message of the new version.
     pub message: Option<String>,
-    /// The user who asks.
+    /// The user who has sent the request.
     pub user: Option<String>,
     /// The rights of that user.
     pub grants: Grants,
@@ -267,11 +267,11 @@ impl Target<'_> {
         if let Some(quarantine) = view.quarantine() {
             return Err(rkv_raft::ProposeError::Quarantined(quarantine.reason.clone()).into());
         }
-        if !view
+        let active = view
             .active
             .as_ref()
-            .is_some_and(|active| self.handle.registry().takes_rules(active.module))
-        {
+            .ok_or(rkv_raft::ProposeError::NoModule)?;
+        if !self.handle.registry().takes_rules(active.module) {
             return Err(RuleError::OldStore.into());
         }
         Ok(plan::expect_within_limits(rule, view.key_rules())?)

@@ -1,4 +1,4 @@
-//! What a rule is after a request, and who may ask for that.
+//! Computes the rule that results from a request, and checks the caller's rights.
 
 use rkv_machine::RuleProgress;
 use rkv_types::settings::check_message;
@@ -92,7 +92,7 @@ pub(super) fn next(
     }))
 }
 
-/// The version that goes on judging while `new` builds its private pairs, with the origin of its own pairs. Without it, a fix of a
+/// The version that checks writes while `new` builds its private pairs, with the origin of its own pairs. Without it, a fix of a
 /// rule for unique values would let duplicates in.
 pub(super) fn outgoing(
     old: Rule,

@@ -6,9 +6,11 @@ use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::{Operation, Outcome, TxnRequest, TxnResponse};
 use rkv_kv_api::{Message, prefix_end, reply};
 use rkv_machine::Machines;
-use rkv_schema::{END_USER, OPERATOR, VISITOR};
+use rkv_schema::OPERATOR;
 use rkv_wire::{Activation, Command, Entry, Proposal, Reply, StateSource};
 use serde_json::{Value, json};
+
+use crate::replay::words::user_of;
 
 /// The most operations that a line names, and the most bytes of each key.
 const SHOWN_OPERATIONS: usize = 3;
@@ -65,14 +67,6 @@ pub fn line(machines: &Machines, entry: &Entry, time_ms: u64, reply: &Reply) -> 
     }))
 }
 
-fn user_of(caller: &str) -> Option<&str> {
-    match caller {
-        OPERATOR => None,
-        _ if caller.starts_with(VISITOR) => Some("(visitor)"),
-        _ => Some(caller.strip_prefix(END_USER).unwrap_or(caller)),
-    }
-}
-
 /// Why an entry had no effect.
 pub(super) fn failure(reply: &Reply) -> Option<String> {
     Some(match reply {
@@ -107,7 +101,10 @@ fn of_store(machines: &Machines, machine: &str, command: &Command) -> Option<Kin
 
 /// The function of a service, or the kind of any other command.
 pub(super) fn function<'a>(machines: &Machines, machine: &str, command: &'a Command) -> &'a str {
-    if command.caller.as_deref() == Some(OPERATOR) {
+    if matches!(
+        command.caller.as_deref(),
+        Some(OPERATOR | rkv_state::EDITOR)
+    ) {
         return "(change of rows by an operator)";
     }
     match of_store(machines, machine, command) {

@@ -4,28 +4,25 @@
 mod tests;
 
 use std::collections::VecDeque;
-use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rkv_machine::{MachineError, MachineHandle, Registry};
 use rkv_state::{Rules, Setup};
 use rkv_types::{Limits, ModuleId, Secret, Settings, TrapKind};
-use tracing::Dispatch;
-use tracing::subscriber::NoSubscriber;
 
 use crate::check::{self, Check, Checked, Style, Subject};
 use crate::dry_run::{DryRun, Live, Trial, objections};
+use crate::replay;
+use crate::reservation::{Reservation, TryError};
+use crate::sandbox::unlogged;
 use crate::stop::{is_abandoned, on_own_thread};
-
-/// The least memory that a try needs, unless the module's limit is lower.
-const MIN_MEMORY_BYTES: u64 = 8 << 20;
-
-/// How often a try looks whether others have freed their memory.
-const MEMORY_POLL: Duration = Duration::from_millis(20);
 
 /// The fuel that a check in a node plans with. It takes some tenths of a second.
 const CHECK_FUEL: u64 = 1_000_000_000;
+
+/// The time for running the recent failures with the new module.
+const RETRY_TIME: Duration = Duration::from_secs(5);
 
 const MAX_REMEMBERED_CHECKS: usize = 32;
 
@@ -42,6 +39,17 @@ pub struct Candidate {
     pub secret: Option<Secret>,
     /// The settings that the module would have.
     pub settings: Settings,
+}
+
+impl Candidate {
+    /// Blocks while the module is compiled.
+    fn setup(&self, machine: &MachineHandle) -> Result<Setup, MachineError> {
+        let mut setup = machine.setup(self.module, &self.limits, self.secret, &self.settings)?;
+        if setup.limits.quota_bytes == 0 {
+            setup.limits.quota_bytes = u64::MAX;
+        }
+        Ok(setup)
+    }
 }
 
 /// What to try, and until when.
@@ -91,28 +99,6 @@ pub enum Extent {
     },
 }
 
-/// Why a try has no result. What the module does is never an error, but a part of the report.
-#[derive(Debug, thiserror::Error)]
-pub enum TryError {
-    /// The deadline has passed.
-    #[error("the module could not be tried in time")]
-    Deadline,
-    /// The node has no memory for another instance.
-    #[error(
-        "trying the module needs at least {} MiB of memory, and this node has {} MiB free for modules",
-        needed_bytes.div_ceil(1 << 20), free_bytes >> 20
-    )]
-    NoMemory {
-        /// A lower bound.
-        needed_bytes: u64,
-        /// What the live machines leave.
-        free_bytes: u64,
-    },
-    /// This node cannot run the module, or has no state that it can use.
-    #[error(transparent)]
-    Machine(#[from] MachineError),
-}
-
 /// Tries `candidate` on copies of this node's state of `machine`, which need not have a module. The reasons not to switch are
 /// in `stops`.
 ///
@@ -125,9 +111,24 @@ pub async fn try_switch(
     candidate: Candidate,
     options: Options,
 ) -> Result<DryRun, TryError> {
-    let deadline = options.deadline.into();
-    let tried = tokio::time::timeout_at(deadline, try_now(machine, candidate, options));
-    tried.await.unwrap_or(Err(TryError::Deadline))
+    let (deadline, live_bytes) = (options.deadline, options.live_bytes);
+    let retries = !options.starts_empty && matches!(options.extent, Extent::Full { commands: 1.. });
+    let tried = tokio::time::timeout_at(
+        deadline.into(),
+        try_now(machine, candidate.clone(), options),
+    );
+    let mut tried = tried.await.unwrap_or(Err(TryError::Deadline))?;
+    if retries && tried.accepted {
+        // These results stop no switch, so they must not use up its time.
+        let time = (deadline.saturating_duration_since(Instant::now()) / 4).min(RETRY_TIME);
+        let load = {
+            let machine = machine.clone();
+            move || candidate.setup(&machine)
+        };
+        tried.report.recent_failures =
+            replay::retry_failures(machine, load, live_bytes, time).await?;
+    }
+    Ok(tried)
 }
 
 async fn try_now(
@@ -147,21 +148,10 @@ async fn try_now(
     }
     // Compiling can take long, so no memory is reserved meanwhile.
     let handle = machine.clone();
-    let load = move || {
-        handle.setup(
-            candidate.module,
-            &candidate.limits,
-            candidate.secret,
-            &candidate.settings,
-        )
-    };
-    let mut new = on_own_thread(load).await?;
-    let reservation = Reservation::wait(machine, &limits, &options).await?;
+    let mut new = on_own_thread(move || candidate.setup(&handle)).await?;
+    let reservation = Reservation::wait(machine, &limits, options.live_bytes).await?;
     let reserved_bytes = reservation.0;
     new.limits.memory_bytes = reserved_bytes;
-    if new.limits.quota_bytes == 0 {
-        new.limits.quota_bytes = u64::MAX;
-    }
     let copy = if options.starts_empty {
         None
     } else {
@@ -218,8 +208,6 @@ fn run(mut trial: Trial, options: &Options, registry: &Registry) -> Result<DryRu
 fn remembered_check(subject: &Subject, check: &Check) -> Checked {
     type Inputs = (ModuleId, Settings, Limits, [u8; 32]);
     static REMEMBERED: Mutex<VecDeque<(Inputs, Checked)>> = Mutex::new(VecDeque::new());
-    // The traps and messages of made-up calls would look like incidents in the node's log.
-    static NO_LOG: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
 
     let setup = &subject.setup;
     let inputs = (
@@ -237,56 +225,11 @@ fn remembered_check(subject: &Subject, check: &Check) -> Checked {
         tries_store: false,
     };
     let run = || check::run(subject, check, style, &mut |_| ());
-    let checked = tracing::dispatcher::with_default(&NO_LOG, run);
+    let checked = unlogged(run);
     if !is_abandoned() {
         let mut remembered = REMEMBERED.lock();
         remembered.truncate(MAX_REMEMBERED_CHECKS - 1);
         remembered.push_front((inputs, checked.clone()));
     }
     checked
-}
-
-/// The bytes that all tries of this process have reserved.
-static RESERVED: Mutex<u64> = Mutex::new(0);
-
-/// The memory limit of the candidate during a try: its own limit, or less if the live machines leave less.
-struct Reservation(u64);
-
-impl Reservation {
-    /// Waits for other tries that have the memory. The caller's deadline bounds that.
-    async fn wait(
-        machine: &MachineHandle,
-        limits: &Limits,
-        options: &Options,
-    ) -> Result<Self, TryError> {
-        let free_bytes = (machine.registry().memory().total).saturating_sub(options.live_bytes);
-        let bytes = limits.memory_bytes.min(free_bytes);
-        let needed_bytes = MIN_MEMORY_BYTES.min(limits.memory_bytes);
-        if bytes < needed_bytes {
-            return Err(TryError::NoMemory {
-                needed_bytes,
-                free_bytes,
-            });
-        }
-        loop {
-            if let Some(reservation) = Self::take(bytes, free_bytes) {
-                return Ok(reservation);
-            }
-            tokio::time::sleep(MEMORY_POLL).await;
-        }
-    }
-
-    fn take(bytes: u64, free_bytes: u64) -> Option<Self> {
-        let mut reserved = RESERVED.lock();
-        *reserved = reserved
-            .checked_add(bytes)
-            .filter(|sum| *sum <= free_bytes)?;
-        Some(Self(bytes))
-    }
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        *RESERVED.lock() -= self.0;
-    }
 }

@@ -32,7 +32,7 @@ const START_FUEL: u64 = 1_000_000_000;
 
 const START_ERROR_BYTES: usize = 1 << 10;
 
-/// What a key holds at one moment.
+/// The content of a key at one moment.
 #[derive(Clone, Default, PartialEq, Eq, ComponentType, Lift, Lower)]
 #[component(record)]
 pub struct Version {
@@ -133,7 +133,7 @@ mod generated {
 
 use generated::RawTraits;
 
-/// What a rule promises.
+/// The properties that a rule declares.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Traits {
     /// It needs only the sizes of values.

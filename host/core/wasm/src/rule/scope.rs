@@ -21,7 +21,7 @@ const PAIRS: u8 = b'p';
 const MAX_PAGE_PAIRS: u32 = 1_000;
 const MAX_PAGE_BYTES: u32 = 1 << 20;
 
-/// What one rule may read and write.
+/// The data that one rule may access.
 #[derive(Debug, Clone, Default)]
 pub struct Window {
     /// The prefix of the keys that the rule may read.

@@ -3,11 +3,13 @@
 //! ```text
 //! keys        prints the keys of a backup
 //! replay      applies a log to a backup, and prints keys or rows, or writes another backup
+//! products    prints rows or pairs, or runs one call again
 //! log_input   reads the log that `rkv` sends
 //! ```
 
 mod keys;
 mod log_input;
+mod products;
 mod replay;
 
 use rkv_trial::past::{Host, PastError, failed};

@@ -9,7 +9,6 @@ use std::sync::LazyLock;
 use indicatif::ProgressBar;
 use openraft::EntryPayload;
 use rkv_machine::{Backup, MachineHandle, Provenance, Purpose};
-use rkv_schema::Service;
 use rkv_storage::SnapshotFile;
 use rkv_trial::past::{self, Correction, Scratch};
 use rkv_types::{LogIndex, MAIN_MACHINE};
@@ -17,6 +16,7 @@ use rkv_wire::{Checkpoint, Content, Entry, Proposal, StateSource, proposal_of};
 use serde_json::{Value, json};
 
 use super::log_input::{LogInput, Timed};
+use super::products::{print_call, print_rows};
 use super::{failed, host};
 use crate::progress;
 use crate::recovery::{Outcome, RecoveryError};
@@ -62,13 +62,19 @@ pub(crate) struct ReplayOptions {
     /// Print only the rows of this table
     #[arg(long)]
     table: Option<String>,
+    /// Run the last entry of this machine again, with the file `module` of the folder if that exists
+    #[arg(long)]
+    call: Option<String>,
+    /// The rule that this module replaces
+    #[arg(long)]
+    rule: Option<String>,
 }
 
 impl ReplayOptions {
     /// The machine that is printed. The commands of all others are left out.
     fn exported(&self) -> Option<&str> {
-        self.rows
-            .as_deref()
+        (self.rows.as_deref())
+            .or(self.call.as_deref())
             .or(self.keys.as_ref().map(|_| MAIN_MACHINE))
     }
 }
@@ -171,6 +177,16 @@ async fn run(options: &ReplayOptions, out: &mut impl Write) -> Result<Value, Rec
         (Some(prefix), Some(_)) => {
             super::keys::print(scratch.machines.main(), prefix.as_bytes(), out).await?
         }
+        (None, Some(machine)) if options.call.is_some() => {
+            print_call(
+                scratch,
+                machine,
+                options.until_index,
+                (folder, options.rule.clone()),
+                out,
+            )
+            .await?
+        }
         (None, Some(machine)) => {
             print_rows(scratch, machine, options.table.as_deref(), out).await?
         }
@@ -187,30 +203,6 @@ async fn run(options: &ReplayOptions, out: &mut impl Write) -> Result<Value, Rec
         save(&file, &folder.join("backup")).map_err(failed)?;
     }
     Ok(result)
-}
-
-async fn print_rows(
-    scratch: &Scratch,
-    name: &str,
-    table: Option<&str>,
-    out: &mut impl Write,
-) -> Result<(), RecoveryError> {
-    let mut services = scratch.machines.all();
-    services.retain(|machine| machine.view().has_tables());
-    let names: Vec<&str> = services.iter().map(|one| one.name().as_str()).collect();
-    let Some(found) = names.iter().position(|other| *other == name) else {
-        let reason = format!(
-            "at that time there was no service `{name}`. The services: [{}]",
-            names.join(", ")
-        );
-        return Err(RecoveryError::NotExported(reason));
-    };
-    let view = services[found].map_view().await.map_err(failed)?;
-    let view = view.ok_or_else(|| failed("the service has no map"))?;
-    match Service::open(view).and_then(|service| service.export(table, out)) {
-        Err(rkv_schema::Error::Io(error)) => Err(error.into()),
-        exported => exported.map_err(|error| RecoveryError::NotExported(error.to_string())),
-    }
 }
 
 /// Replaces a command for another machine, on which no result of `machine` depends. A blank entry would change the digest of the
@@ -254,6 +246,15 @@ impl Survey {
                     .for_each(|(entry, _)| keep_only(machine, entry));
             }
             for batch in self.batches(&entries) {
+                if options.call.is_some() {
+                    // The machine may have been added since the base.
+                    for machine in real.machines.all() {
+                        machine
+                            .pin_entry(options.until_index)
+                            .await
+                            .map_err(failed)?;
+                    }
+                }
                 let plain = || batch.iter().map(|(entry, _)| entry.clone()).collect();
                 let replies = real.apply(plain(), wanted).await?;
                 expect_agreement(real, only)?;

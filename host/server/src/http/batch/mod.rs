@@ -67,6 +67,7 @@ async fn execute(
         let detail = "a batch takes no header Idempotency-Key: give each command an `idempotency_key` of its own";
         return Err(Problem::bad_request(detail));
     }
+    crate::activity::note_calls(calls.len());
     let consistency = parameters.consistency()?;
     let wait = parameters.duration("wait")?.unwrap_or(Duration::MAX);
     let wait = wait.min(api.limits.request_timeout);

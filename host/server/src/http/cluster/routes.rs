@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use rkv_api::access::{
     AuthStatus, CaRotation, Login, Me, NewToken, Role, Token, User, UserCertificate,
 };
+use rkv_api::cluster::activity::Activity;
 use rkv_api::cluster::{ClusterStats, Invitation, Leadership, Member, NodeStats, Upgrade};
 
 use super::{
@@ -55,6 +56,7 @@ pub(in crate::http) fn add(routes: &mut Routes) {
         get_health: GET "/health" NOTHING, &["serializable", "exclude"] => status::health, returns_text, returns_any: "Tells whether the node works: as text, or as etcd's JSON if the request has a parameter";
         list_servers: GET "/servers" USER, &[] => status::servers, by_member, returns::<Vec<Member>>: "Lists the members";
         get_stats: GET "/stats" USER, &["scope"] => status::stats, returns::<ClusterStats>, returns::<NodeStats>: "Returns figures of the node or of all members";
+        get_activity: GET "/activity" ROOT, &["node"] => status::activity, by_node, returns::<Activity>: "Returns the latency, the busiest callers and key prefixes, and the slow requests of a node";
         get_role: GET "/state" NOTHING, &[] => status::state, returns_text: "Returns the role of the node";
         get_liveness: GET "/livez" NOTHING, &["verbose", "exclude"] => health::live, returns_text: "Tells whether a restart would help";
         get_readiness: GET "/readyz" NOTHING, &["verbose", "exclude"] => health::ready, returns_text: "Tells whether the node can serve requests";

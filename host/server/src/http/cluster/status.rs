@@ -1,9 +1,12 @@
-//! `/health`, `/servers`, `/stats` and `/state`.
+//! `/health`, `/servers`, `/stats`, `/activity` and `/state`.
+
+use std::time::Instant;
 
 use axum::http::header::ACCEPT;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use rkv_api::cluster::activity::Activity;
 use rkv_api::cluster::{ClusterStats, Health, Member, MemberStats};
 use rkv_raft::{ClusterStatus, NodeStatus};
 use serde::Serialize;
@@ -51,6 +54,13 @@ pub(crate) async fn servers(api: Api) -> Json<Vec<Member>> {
 
 pub(crate) async fn state(api: Api) -> &'static str {
     api.admin.role().name()
+}
+
+pub(crate) async fn activity(api: Api) -> Json<Activity> {
+    Json(Activity {
+        node: api.consensus.node.local.id,
+        ..api.sampler.report(Instant::now())
+    })
 }
 
 /// The response to `/stats` for one node.

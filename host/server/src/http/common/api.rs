@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 
 use super::route::RouteTable;
 use crate::access::{Access, Caller};
+use crate::activity::Sampler;
 use crate::audit::Audit;
 use crate::parts::Parts;
 use crate::request::{BodyReader, Listeners};
@@ -69,6 +70,7 @@ pub(crate) struct Shared {
     /// Limits concurrent scrapes of `/metrics`.
     pub(crate) scrapes: Arc<Semaphore>,
     pub(crate) streams: Streams,
+    pub(crate) sampler: Arc<Sampler>,
     pub(crate) consensus: Arc<Consensus>,
     /// `None` to serve without TLS.
     pub(crate) certificate: Option<Arc<Certificate>>,
@@ -116,6 +118,7 @@ impl Api {
             bodies: parts.bodies,
             listeners: parts.listeners,
             streams: parts.streams,
+            sampler: parts.sampler,
             consensus,
             limits,
             metrics,

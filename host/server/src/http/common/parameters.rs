@@ -64,6 +64,12 @@ impl Parameters {
         number.map(Some)
     }
 
+    /// A whole number from 0 on.
+    pub(crate) fn unsigned(&self, name: &str) -> Result<Option<u64>, Problem> {
+        let number = self.text(name)?.map(|text| text.parse()).transpose();
+        number.map_err(|_| Problem::bad_request(format!("{name} is a whole number from 0 on")))
+    }
+
     /// A duration such as `500ms`, `30s`, `5m`, `2h`, `7d`, or a number of seconds.
     pub(crate) fn duration(&self, name: &str) -> Result<Option<Duration>, Problem> {
         let Some(text) = self.text(name)? else {

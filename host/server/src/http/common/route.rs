@@ -80,6 +80,8 @@ pub(crate) struct Route {
     pub(crate) is_redirected: bool,
     /// Whether only the leader can handle the route. Followers forward the request.
     pub(crate) is_by_leader: bool,
+    /// Whether the parameter `node` names the member that handles the request.
+    pub(crate) is_by_node: bool,
     /// Whether the route responds from this node's view of the cluster, even without a leader. A removed node refuses
     /// it.
     pub(crate) is_by_member: bool,
@@ -103,6 +105,7 @@ impl Route {
             has_etag: false,
             is_redirected: false,
             is_by_leader: false,
+            is_by_node: false,
             is_by_member: false,
             is_socket: false,
         }
@@ -128,6 +131,12 @@ impl Route {
     /// Only the leader can handle the route.
     pub(crate) fn by_leader(mut self) -> Self {
         self.is_by_leader = true;
+        self
+    }
+
+    /// The parameter `node` names the member that handles the request.
+    pub(crate) fn by_node(mut self) -> Self {
+        self.is_by_node = true;
         self
     }
 

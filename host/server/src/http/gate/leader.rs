@@ -1,20 +1,22 @@
-//! Forwards requests that only the leader can handle. A follower proxies the whole HTTP request.
+//! Forwards requests that only the leader, or the node that they name, can handle. This node proxies the whole HTTP request.
 
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, Version, header};
 use axum::response::{IntoResponse, Response};
 use hyper::body::Body as _;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use rkv_net::stream::NetStream;
-use rkv_raft::{ProposeError, RaftNode};
+use rkv_raft::{AskError, ProposeError, RaftNode};
 use rkv_types::NodeId;
 
 use super::request_id::REQUEST_ID;
 use crate::access::{self, Caller, Proof};
+use crate::http::common::parameters::Parameters;
 use crate::request::{Handler, Problem, Relayed};
 
 /// How long to wait for a response after the leader has changed. The request itself may have caused the change.
@@ -56,17 +58,7 @@ pub(crate) async fn carry_out(
         // Never forward twice, which could loop.
         return next(Request::from_parts(parts, body)).await;
     }
-    if let Ok(id) = HeaderValue::try_from(id) {
-        parts.headers.insert(REQUEST_ID, id);
-    }
-    // This node vouches for the caller, so the leader does not need the credentials.
-    access::remove_from(&mut parts.headers);
-    parts.headers.remove(CALLER);
-    if let Some(Caller::User(name, _)) = parts.extensions.get()
-        && let Ok(name) = HeaderValue::from_bytes(name.as_bytes())
-    {
-        parts.headers.insert(CALLER, name);
-    }
+    vouch(&mut parts, id);
     let has_body = !body.is_end_stream();
     let request = Request::from_parts(parts.clone(), std::mem::take(&mut body));
     let (leader, first) = once(node, request, next).await;
@@ -82,6 +74,68 @@ pub(crate) async fn carry_out(
     }
 }
 
+/// Runs the request on the member that its parameter `node` names, or else here.
+pub(crate) async fn carry_out_on_named_node(
+    node: &RaftNode,
+    id: &str,
+    request: Request,
+    next: &Handler,
+) -> Response {
+    let named = match Parameters::new(request.uri().query()).unsigned("node") {
+        Ok(named) => named.filter(|named| {
+            *named != node.local.id && request.extensions().get::<Relayed>().is_none()
+        }),
+        Err(problem) => return problem.into_response(),
+    };
+    let Some(named) = named else {
+        return next(request).await;
+    };
+    let (mut parts, body) = request.into_parts();
+    vouch(&mut parts, id);
+    let answer = async {
+        let answer = exchange(
+            node,
+            node.connect_to(named).await?,
+            Request::from_parts(parts, body),
+        )
+        .await;
+        answer.map_err(|error| AskError::NoAnswer(named, error.to_string()))
+    };
+    answer
+        .await
+        .unwrap_or_else(|error| Problem::from(error).into_response())
+}
+
+/// Replaces the credentials by the name of the caller, for whom this node vouches.
+fn vouch(parts: &mut Parts, id: &str) {
+    if let Ok(id) = HeaderValue::try_from(id) {
+        parts.headers.insert(REQUEST_ID, id);
+    }
+    access::remove_from(&mut parts.headers);
+    parts.headers.remove(CALLER);
+    if let Some(Caller::User(name, _)) = parts.extensions.get()
+        && let Ok(name) = HeaderValue::from_bytes(name.as_bytes())
+    {
+        parts.headers.insert(CALLER, name);
+    }
+}
+
+async fn exchange(
+    node: &RaftNode,
+    stream: NetStream,
+    mut request: Request,
+) -> hyper::Result<Response> {
+    prepare(&mut request);
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    node.tasks.spawn("relayed-request", async {
+        // A connection error is reported through the request.
+        let _ = connection.await;
+    });
+    let mut answer = sender.send_request(request).await?;
+    remove_from(answer.headers_mut());
+    Ok(answer.map(Body::new))
+}
+
 /// Makes one attempt. Also returns the id of the leader that responded, if any.
 async fn once(node: &RaftNode, request: Request, next: &Handler) -> (Option<NodeId>, Response) {
     if let Some((leader, stream)) = node.connect_to_leader().await {
@@ -92,21 +146,8 @@ async fn once(node: &RaftNode, request: Request, next: &Handler) -> (Option<Node
     (leads.then_some(node.local.id), answer)
 }
 
-async fn pass_on(
-    node: &RaftNode,
-    leader: NodeId,
-    stream: NetStream,
-    mut request: Request,
-) -> Response {
-    prepare(&mut request);
-    let answer = async {
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        node.tasks.spawn("relayed-request", async {
-            // A connection error is reported through the request.
-            let _ = connection.await;
-        });
-        sender.send_request(request).await
-    };
+async fn pass_on(node: &RaftNode, leader: NodeId, stream: NetStream, request: Request) -> Response {
+    let answer = exchange(node, stream, request);
     let replaced = async {
         node.wait_for_leader(|present| present != Some(leader))
             .await;
@@ -114,10 +155,7 @@ async fn pass_on(
     };
     let reason = tokio::select! {
         answer = answer => match answer {
-            Ok(mut answer) => {
-                remove_from(answer.headers_mut());
-                return answer.map(Body::new);
-            }
+            Ok(answer) => return answer,
             Err(error) => error.to_string(),
         },
         () = replaced => "it leads no longer, and has not answered".to_owned(),

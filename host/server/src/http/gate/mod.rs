@@ -6,6 +6,7 @@ pub(super) mod identity;
 mod leader;
 mod passage;
 mod request_id;
+mod sampling;
 mod service;
 
 pub(super) use passage::Gate;

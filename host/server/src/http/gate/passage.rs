@@ -11,8 +11,10 @@ use futures::future::{BoxFuture, FutureExt};
 use super::browser::{self, BrowserGuard};
 use super::identity::{ACT_AS, Foreign, identify, machine_in};
 use super::request_id::{REQUEST_ID, request_id};
+use super::sampling::{Sampled, sender_of};
 use super::{cors, leader};
 use crate::access::{Access, Caller, Needs};
+use crate::activity::Sampler;
 use crate::admin;
 use crate::audit::{self, Notes};
 use crate::http::common::route::{Route, RouteTable, documented};
@@ -38,6 +40,7 @@ pub(crate) struct Gate {
     pub(crate) metrics: HttpMetrics,
     pub(crate) browsers: BrowserGuard,
     pub(crate) table: Arc<RouteTable>,
+    pub(crate) sampler: Arc<Sampler>,
     /// Finds the leader. `None` in tests.
     pub(crate) node: Option<Arc<RaftNode>>,
     /// Identifies callers. `None` in tests.
@@ -57,7 +60,18 @@ pub(super) async fn pass(gate: &Gate, mut request: Request, next: &Handler) -> R
     let timer = gate.metrics.begin(path, method);
     let mut passage = Passage::begin(gate, path, &mut request);
     let admitted = passage.admit(&mut request).await;
+    let mut sampled = Sampled {
+        sampler: &gate.sampler,
+        route: path,
+        method,
+        uri: &passage.uri,
+        started: timer.started,
+        sender: sender_of(&request, path, gate.access.as_deref()),
+        status: None,
+    };
     let mut response = passage.run(admitted, request, next).await;
+    sampled.status = Some(response.status().as_u16());
+    drop(sampled);
     passage.finish(&mut response);
     let (request_id, status) = (passage.id.text, response.status().as_u16());
     let started = timer.answer(status);
@@ -281,6 +295,14 @@ impl<'a> Passage<'a> {
         }
         if self.origin.is_some() && self.sender.is_preflight {
             return Box::pin(async { cors::preflight() });
+        }
+        if let Some(node) = self.node_if(|route| route.is_by_node) {
+            return Box::pin(leader::carry_out_on_named_node(
+                node,
+                &self.id.text,
+                request,
+                next,
+            ));
         }
         match self.node_if(|route| route.is_by_leader) {
             Some(node) => Box::pin(leader::carry_out(node, &self.id.text, request, next)),

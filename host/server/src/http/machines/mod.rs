@@ -4,6 +4,7 @@ pub(super) mod activation;
 pub(super) mod catalog;
 pub(super) mod commands;
 pub(super) mod events;
+mod failures;
 pub(super) mod kept;
 pub(super) mod modules;
 pub(super) mod overview;

@@ -9,9 +9,8 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use rkv_api::machines::{Description, ModuleDescription, UploadedModule};
-use rkv_raft::LogError;
 use rkv_switch::{ModuleInfo, SwitchError};
-use rkv_types::{ModuleId, NodeId};
+use rkv_types::ModuleId;
 
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
@@ -28,34 +27,16 @@ pub(crate) async fn log(
     Target(machine): Target,
     parameters: Parameters,
 ) -> Result<Response, Problem> {
-    let after = u64::try_from(parameters.number("after")?.unwrap_or_default());
-    let after = after.map_err(|_| Problem::bad_request("after is the id of a message"))?;
-    let node = parameters.number("node")?.map(NodeId::try_from).transpose();
-    let node = node.map_err(|_| Problem::bad_request("node is the id of a member"))?;
+    let (after, node) = (
+        parameters.unsigned("after")?.unwrap_or_default(),
+        parameters.unsigned("node")?,
+    );
     let (consensus, handle) = (&api.consensus, &machine.handle);
     let Some(node) = node.filter(|node| *node != consensus.node.local.id) else {
         return Ok(Json(handle.registry().messages().after(after)).into_response());
     };
     let messages = consensus.messages_of(node, handle.name(), after).await?;
     Ok(Json(messages).into_response())
-}
-
-impl From<LogError> for Problem {
-    fn from(error: LogError) -> Self {
-        let detail = error.to_string();
-        match error {
-            LogError::NoMember(_) => Self::new(
-                StatusCode::NOT_FOUND,
-                "no_such_node",
-                "No such node",
-                detail,
-            ),
-            LogError::NoAnswer(..) => {
-                let title = "The node does not answer";
-                Self::new(StatusCode::CONFLICT, "unreachable", title, detail)
-            }
-        }
-    }
 }
 
 pub(super) fn description_of(description: &rkv_types::Description) -> Description {
@@ -113,7 +94,7 @@ async fn distribute(api: &Api, bytes: Bytes) -> Result<Response, Problem> {
 }
 
 /// Converts a core module, which is what cargo builds, to a component. Other input is left for the engine to validate.
-async fn component_of(bytes: Bytes) -> Result<Bytes, SwitchError> {
+pub(super) async fn component_of(bytes: Bytes) -> Result<Bytes, SwitchError> {
     if !rkv_guest_build::is_core_module(&bytes) {
         return Ok(bytes);
     }

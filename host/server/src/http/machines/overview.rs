@@ -83,8 +83,12 @@ pub(crate) async fn show(api: Api, Target(machine): Target) -> Result<Json<Overv
     // Any user may read the overview, but not the names of other users.
     let caller = api.caller();
     let is_root = caller.expect(&api.consensus.auth(), Needs::Root).is_ok();
-    let activation = |active: &ActiveModule| {
-        activation_of(active, is_root || caller.name() == active.user.as_deref())
+    let activation = |active: &ActiveModule| Activation {
+        source: handle
+            .registry()
+            .source_hash(active.module)
+            .map(hex::encode),
+        ..activation_of(active, is_root || caller.name() == active.user.as_deref())
     };
     let on_nodes = nodes.iter().map(|node| on_node(node, handle.name()));
     Ok(Json(Overview {
@@ -117,6 +121,7 @@ fn activation_of(active: &ActiveModule, shows_user: bool) -> Activation {
         description: description_of(description),
         protocols: description.protocols.clone(),
         stored: description.stored,
+        source: None,
     }
 }
 

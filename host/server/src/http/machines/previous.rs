@@ -10,8 +10,8 @@ use rkv_api::store::Item;
 use rkv_api::switch::{KeptState, Removal, RollbackPlan};
 use rkv_raft::RaftMachine;
 use rkv_schema::Service;
-use rkv_trial::RollbackReader;
-use rkv_types::LogIndex;
+use rkv_trial::{RawPairs, RollbackReader};
+use rkv_types::{Description, LogIndex};
 use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -55,19 +55,19 @@ pub(crate) struct Source {
     pub(crate) id: Option<LogIndex>,
 }
 
-/// Opens a kept state, whose module must have `protocol`. `content` names what such a module has.
+/// Opens a kept state, whose module must fit. `content` names what such a module has.
 async fn open(
     api: &Api,
     source: &Source,
     parameters: &Parameters,
-    (protocol, content): (&str, &str),
+    (fits, content): (impl Fn(&Description) -> bool, &str),
 ) -> Result<(RollbackReader, OwnedSemaphorePermit), Problem> {
     let Source { machine, id } = source;
     state::catch_up(machine, parameters).await?;
     // Catching up may have revealed a revocation from before the request.
     api.caller().expect(&api.access.auth(), Needs::Root)?;
     let (reader, permit) = api.admin.read_kept_state(machine, *id).await?;
-    if reader.description().speaks(protocol) {
+    if fits(reader.description()) {
         return Ok((reader, permit));
     }
     let (name, module) = (machine.handle.name(), reader.description());
@@ -77,6 +77,8 @@ async fn open(
         format!("`rkv kept export {id}` and GET /kept/{id}/keys return its keys")
     } else if module.speaks(rkv_schema::PROTOCOL) {
         format!("`rkv kept export {id}` and GET /kept/{id}/export return its rows")
+    } else if module.stored {
+        format!("`rkv kept export {id}` and GET /kept/{id}/export return its raw pairs")
     } else {
         format!(
             "only that module can read it, after `rkv kept restore {id}` or in the backup from GET /backup?kept={id}"
@@ -113,7 +115,17 @@ pub(crate) async fn rows_of(
     parameters: Parameters,
 ) -> Result<Response, Problem> {
     let table = parameters.text("table")?;
-    let opened = open(&api, &source, &parameters, (rkv_schema::PROTOCOL, "tables")).await?;
+    let fits = |module: &Description| {
+        module.speaks(rkv_schema::PROTOCOL) || table.is_none() && RawPairs::suit(module)
+    };
+    let mut opened = open(&api, &source, &parameters, (fits, "tables")).await?;
+    if RawPairs::suit(opened.0.description()) {
+        return Ok(export::stream(api, move |out| {
+            // Moves the permit too.
+            let opened = &mut opened;
+            opened.0.raw_pairs().map_err(io::Error::other)?.export(out)
+        }));
+    }
     let check = move || {
         let service = Service::open(opened.0.map().unwrap_or_default())?;
         table
@@ -145,7 +157,8 @@ pub(crate) async fn keys_of(
         prefix: parameters.bytes("prefix").unwrap_or_default(),
         ..Range::default()
     };
-    let mut opened = open(&api, &source, &parameters, (rkv_kv_api::PROTOCOL, "keys")).await?;
+    let fits = |module: &Description| module.speaks(rkv_kv_api::PROTOCOL);
+    let mut opened = open(&api, &source, &parameters, (fits, "keys")).await?;
     // Read the first page before responding, so that a failure can still set the HTTP status.
     let first = move || Ok((previous_page(&mut opened.0, &range)?, opened));
     let ((mut page, mut leases), (mut reader, permit)) = export::blocking(first).await?;

@@ -108,7 +108,8 @@ fn schema(route: &Route, name: &str) -> Value {
         "limit" | "max_changes" | "max_bytes" | "memory_mb" | "quota_mb" | "fuel" => {
             json!({ "type": "integer", "minimum": 1 })
         }
-        "preview" | "node" | "last" | "version" | "import" => {
+        "index" if route.path.ends_with("/replay") => json!({ "type": "integer", "minimum": 0 }),
+        "preview" | "node" | "query" | "last" | "version" | "import" => {
             json!({ "type": "integer", "minimum": 0 })
         }
         "delimiter" | "search" => json!({ "type": "string", "minLength": 1 }),

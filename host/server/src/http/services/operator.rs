@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use rkv_api::services::CallTotals;
-use rkv_raft::{ClientCommand, RaftMachine};
+use rkv_raft::{ClientCommand, Edits, RaftMachine};
 use rkv_schema::OPERATOR_PROTOCOL;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -23,6 +23,7 @@ use crate::http::common::Api;
 use crate::http::common::options::Forwarded;
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::{Name, Target};
+use crate::http::machines::state::{has_raw_pairs, send_edits};
 use crate::machines::Grant;
 use crate::request::Problem;
 
@@ -210,6 +211,14 @@ pub(crate) async fn retry(
     Target(machine): Target,
     Forwarded(client): Forwarded,
 ) -> Result<(), Problem> {
+    machine.wait_loaded().await?;
+    if has_raw_pairs(&machine) {
+        let edits = Edits {
+            holds: Some(false),
+            ..Edits::default()
+        };
+        return send_edits(&api, &machine, edits, client).await.map(drop);
+    }
     let command = json!({ "resume": {} });
     send_small(&api, &machine, command, client).await.map(drop)
 }

@@ -37,7 +37,7 @@ pub(in crate::http) fn add(routes: &mut Routes) {
         check_rows: POST "/machines/{machine}/tables/{name}/check" ROOT, &["version", "replace"] => operator::check, takes::<Value>, returns::<Checked>: "Checks rows without writing them";
         verify_table: GET "/machines/{machine}/tables/{name}/verify" ROOT, &["index", "after"] => operator::verify, returns::<Verified>: "Compares the next rows of a table with their type and indexes";
         rebuild_index: POST "/machines/{machine}/tables/{name}/rebuild" ROOT, &["index"] => operator::rebuild, returns_nothing: "Builds an index again";
-        export_rows: GET "/machines/{machine}/export" ROOT, &["table", "consistency"] => rows::export, returns_lines: "Returns the rows and counters of a service at one moment";
+        export_rows: GET "/machines/{machine}/export" ROOT, &["table", "consistency"] => rows::export, returns_lines: "Returns the rows and counters of a service at one moment, or the raw pairs of another stored machine";
         begin_import: POST "/machines/{machine}/import" ROOT, &["table", "replace", "source"] => operator::begin_import, returns::<u64>: "Pauses the timers of a service for an import, and can empty its tables";
         check_import: GET "/machines/{machine}/import/check" ROOT, &["table"] => operator::check_replacement, returns_nothing: "Checks whether an import may replace these tables of a service together";
         end_import: DELETE "/machines/{machine}/import" ROOT, &["import"] => operator::end_import, returns_nothing: "Ends one import";

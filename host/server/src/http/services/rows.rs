@@ -7,6 +7,7 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use rkv_raft::{MapView, RaftMachine, ReadError};
 use rkv_schema::{Selection, Service};
+use rkv_trial::RawPairs;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::access::Needs;
@@ -15,8 +16,14 @@ use crate::http::common::api::MAX_READERS;
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::{Name, Target};
 use crate::http::common::{Api, export};
-use crate::http::machines::state::{catch_up, page_size};
+use crate::http::machines::state::{catch_up, has_raw_pairs, page_size};
 use crate::request::Problem;
+
+fn reader_permit(api: &Api) -> Result<OwnedSemaphorePermit, Problem> {
+    let permit = Arc::clone(&api.readers).try_acquire_owned();
+    permit
+        .map_err(|_| Problem::overloaded("too many listings and exports are running", MAX_READERS))
+}
 
 /// Runs `work` on the service as it is now, on a thread that may block.
 pub(crate) async fn with_service<T: Send + 'static>(
@@ -31,10 +38,7 @@ pub(crate) async fn with_service<T: Send + 'static>(
     // Catching up may have revealed a revocation from before the request.
     api.caller().expect(&api.access.auth(), Needs::Root)?;
     expect_tables(machine)?;
-    let permit = Arc::clone(&api.readers).try_acquire_owned();
-    let permit = permit.map_err(|_| {
-        Problem::overloaded("too many listings and exports are running", MAX_READERS)
-    })?;
+    let permit = reader_permit(api)?;
     let failed = |reason: String| Problem::from(ReadError::Quarantined(reason));
     let view = machine
         .handle
@@ -70,6 +74,19 @@ pub(crate) async fn export(
     parameters: Parameters,
 ) -> Result<Response, Problem> {
     let table = parameters.text("table")?;
+    catch_up(&machine, &parameters).await?;
+    if table.is_none() && has_raw_pairs(&machine) {
+        let permit = reader_permit(&api)?;
+        let pairs = RawPairs::of(&machine.handle)
+            .await
+            .map_err(|error| ReadError::Quarantined(error.to_string()))?;
+        if let Some(pairs) = pairs {
+            return Ok(export::stream(api, move |out| {
+                let _permit = permit;
+                pairs.export(out)
+            }));
+        }
+    }
     let checked = with_service(&api, &machine, &parameters, |service, permit| {
         table
             .iter()

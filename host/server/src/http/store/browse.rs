@@ -1,8 +1,8 @@
-//! `GET /keys` with `delimiter=`, `search=` or `count=true`.
+//! `GET /keys` with `delimiter=`, `search=` or `count=true`, and `GET /sizes`.
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
-use rkv_api::store::{KeyCount, KeyPage};
+use rkv_api::store::{KeyCount, KeyPage, SizePage};
 
 use crate::http::common::Api;
 use crate::http::common::json::{Values, items};
@@ -93,4 +93,21 @@ pub(crate) async fn answer(
         cursor: found.cursor.map(Into::into),
     };
     Ok(Json(page).into_response())
+}
+
+pub(crate) async fn sizes(api: Api, parameters: Parameters) -> Result<Json<SizePage>, Problem> {
+    let range = Range {
+        prefix: parameters.bytes("prefix").unwrap_or_default(),
+        after: parameters.bytes("after"),
+        ..Range::default()
+    };
+    let delimiter = match Form::of(&parameters)? {
+        Some(Form::Folder(delimiter)) => delimiter,
+        _ => b"/".to_vec(),
+    };
+    Ok(Json(
+        api.kv
+            .sizes(&range, &delimiter, parameters.consistency()?)
+            .await?,
+    ))
 }

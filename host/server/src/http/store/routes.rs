@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use rkv_api::rules::{Rule, RuleOutcome, SettingEdits, Violations};
 use rkv_api::store::{
-    KeyCount, KeyHistory, KeyName, KeyPage, Lease, LeaseDetails, LeasePage, StoreHistory, Txn,
-    TxnResult,
+    KeyCount, KeyHistory, KeyName, KeyPage, Lease, LeaseDetails, LeasePage, SizePage, StoreHistory,
+    Txn, TxnResult,
 };
 
-use super::{history, keys, leases, lists, rules, txn};
+use super::{browse, history, keys, leases, lists, rules, txn};
 use crate::http::common::route::Names;
 use crate::http::common::routing::{KEYS, ROOT, RULES, Routes, USER, routes};
 
@@ -42,6 +42,7 @@ pub(in crate::http) fn add(routes: &mut Routes) {
         get_key_singular: GET "/key/{key}" KEYS, READ => keys::read, etag, returns_bytes, returns_events, not_modified: "Reads a key, waits until it changes, or watches it";
         set_key_singular: POST "/key/{key}" KEYS, &["val"] => keys::write, bytes, redirects, returns_nothing: "Sets a key";
         delete_key_singular: DELETE "/key/{key}" KEYS, &[] => keys::delete, if_match, if_none_match, redirects, returns_nothing: "Deletes a key";
+        list_sizes: GET "/sizes" KEYS, &["prefix", "delimiter", "after", "consistency"] => browse::sizes, returns::<SizePage>: "Sums the keys and bytes of each folder below a prefix";
         run_transaction: POST "/txn" KEYS, &[] => txn::execute, takes::<Txn>, returns::<TxnResult>: "Compares, and then does one list of operations or the other";
         list_leases: GET "/leases" KEYS, &["after", "limit", "details"] => leases::list, returns::<LeasePage>, returns::<Vec<String>>: "Lists the ids of leases, or their times and numbers of keys";
         grant_lease: POST "/leases" KEYS, &["ttl", "id"] => leases::grant, returns::<Lease>: "Creates a lease";

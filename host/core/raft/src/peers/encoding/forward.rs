@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::{Message, Oneof};
 
-use crate::base::{ClientCommand, ProposeError};
+use crate::base::{ClientCommand, FailedAt, ProposeError};
 use crate::peers::forward::ForwardedOutcome;
 use rkv_types::{Failure, NodeInfo};
 use rkv_wire::schema::{FailureMessage, Nothing, Trap};
@@ -30,6 +30,11 @@ struct OutcomeMessage {
     /// With `Outcome::NoRoom`: the reason and the advice of an exceeded quota.
     #[prost(string, repeated, tag = "22")]
     over_quota: Vec<String>,
+    /// The two parts of a [`FailedAt`].
+    #[prost(string, optional, tag = "24")]
+    failed_machine: Option<String>,
+    #[prost(uint64, optional, tag = "25")]
+    failed_index: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -120,14 +125,20 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
             Err(ProposeError::Forming(reason)) => Some(reason.clone()),
             _ => None,
         };
+        let (failed_machine, failed_index) = match &outcome.0 {
+            Err(ProposeError::Refused(_, place) | ProposeError::Trapped(_, place)) => {
+                place.0.as_deref().cloned().unzip()
+            }
+            _ => (None, None),
+        };
         let mut over_quota = Vec::new();
         let outcome = match &outcome.0 {
             Ok(response) => Outcome::Response(response.clone()),
-            Err(ProposeError::Refused(failure)) => Outcome::Refused(FailureMessage {
+            Err(ProposeError::Refused(failure, _)) => Outcome::Refused(FailureMessage {
                 code: failure.code,
                 message: failure.message.clone(),
             }),
-            Err(ProposeError::Trapped(kind)) => Outcome::Trapped(kind.into()),
+            Err(ProposeError::Trapped(kind, _)) => Outcome::Trapped(kind.into()),
             Err(ProposeError::Unknown(reason)) => Outcome::Unknown(reason.clone()),
             Err(ProposeError::NotLeader { id, node }) => Outcome::NotLeader(LeaderMessage {
                 id: *id,
@@ -165,6 +176,8 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
             is_loading,
             forming,
             over_quota,
+            failed_machine,
+            failed_index,
         }
     }
 }
@@ -174,12 +187,18 @@ impl TryFrom<OutcomeMessage> for ForwardedOutcome {
 
     fn try_from(message: OutcomeMessage) -> Result<Self, WireError> {
         let outcome = message.outcome;
+        let place = FailedAt(
+            message
+                .failed_machine
+                .zip(message.failed_index)
+                .map(Box::new),
+        );
         let error = match outcome.ok_or(WireError::UnknownKind("an outcome"))? {
             Outcome::Response(response) => return Ok(Self(Ok(response))),
             Outcome::Refused(FailureMessage { code, message }) => {
-                ProposeError::Refused(Failure { code, message })
+                ProposeError::Refused(Failure { code, message }, place)
             }
-            Outcome::Trapped(trap) => ProposeError::Trapped(trap.try_into()?),
+            Outcome::Trapped(trap) => ProposeError::Trapped(trap.try_into()?, place),
             Outcome::Unknown(reason) => ProposeError::Unknown(reason),
             Outcome::NotLeader(LeaderMessage { id, node }) => ProposeError::NotLeader {
                 id,
@@ -242,11 +261,14 @@ mod tests {
             ProposeError::Unknown(text()),
             ProposeError::Stopped(text()),
             ProposeError::Quarantined(text()),
-            ProposeError::Refused(Failure {
-                code: 5,
-                message: text(),
-            }),
-            ProposeError::Trapped(TrapKind::OutOfFuel),
+            ProposeError::Refused(
+                Failure {
+                    code: 5,
+                    message: text(),
+                },
+                FailedAt::default(),
+            ),
+            ProposeError::Trapped(TrapKind::OutOfFuel, FailedAt(Some(Box::new((text(), 7))))),
             ProposeError::NoModule,
             ProposeError::Rejected(text()),
             ProposeError::OtherProtocol(text()),

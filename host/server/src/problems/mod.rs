@@ -2,6 +2,8 @@
 //!
 //! The matches have no wildcards, so a new error variant does not compile until it has a status.
 
+mod debugging;
+
 use axum::http::StatusCode;
 use rkv_switch::{Objected, SwitchError};
 
@@ -133,6 +135,7 @@ impl From<admin::Error> for Problem {
             admin::Error::Backup(BackupError::Node(_) | BackupError::NotForEtcd(_)) => {
                 Self::unavailable("no_backup", "No backup", detail)
             }
+            admin::Error::Replay(error) => error.into(),
             admin::Error::Propose(error) => error.into(),
             admin::Error::Read(error) => error.into(),
         }
@@ -219,8 +222,8 @@ impl From<ProposeError> for Problem {
             }
             ProposeError::Stopped(_) => stopped(detail),
             ProposeError::Quarantined(_) => quarantined(detail),
-            ProposeError::Refused(failure) => refused(detail, failure),
-            ProposeError::Trapped(_) => trapped(detail),
+            ProposeError::Refused(failure, place) => refused(detail, failure).index(place.index()),
+            ProposeError::Trapped(_, place) => trapped(detail).index(place.index()),
             ProposeError::NoModule => no_module(detail),
             ProposeError::OtherProtocol(_) => not_kv(detail),
             ProposeError::Rejected(_) | ProposeError::UnfinishedUpgrade { .. } => conflict(detail),
@@ -249,7 +252,9 @@ impl From<ReadError> for Problem {
             ReadError::Loading => loading(detail),
             ReadError::NoModule => no_module(detail),
             ReadError::Refused(failure) => refused(detail, failure),
-            ReadError::Trapped(_) => trapped(detail),
+            ReadError::Trapped(_) => {
+                trapped(detail).advise("`rkv machine failures` shows where and why")
+            }
         }
     }
 }
@@ -436,7 +441,6 @@ fn refused(detail: String, failure: Failure) -> Problem {
 fn trapped(detail: String) -> Problem {
     let title = "The module failed on the request";
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "trapped", title, detail)
-        .advise("`rkv machine logs` shows the module's log")
 }
 
 fn loading(detail: String) -> Problem {

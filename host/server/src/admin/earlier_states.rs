@@ -1,12 +1,13 @@
-//! Work on a copy of the rollback state. It counts as a dry run, which also keeps a copy of a state.
+//! Work on a copy of an earlier state. It counts as a dry run, which also keeps a copy of a state.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use rkv_api::machines::failures::Replay;
 use rkv_api::switch::RollbackPlan;
 use rkv_raft::RaftMachine;
 use rkv_switch::SwitchError;
-use rkv_trial::RollbackReader;
+use rkv_trial::{RollbackReader, replay};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Error, Service, permit};
@@ -41,6 +42,20 @@ impl Service {
             Ok::<_, SwitchError>((reader, permit))
         };
         self.finish("rollback-state", work).await
+    }
+
+    /// Runs a recorded call again.
+    pub(crate) async fn replay(
+        &self,
+        machine: &RaftMachine,
+        request: replay::Request,
+    ) -> Result<Replay, Error> {
+        let (permit, handle) = (self.copy_permit().await?, machine.handle.clone());
+        let work = async move {
+            let _permit = permit;
+            replay::replay(&handle, request).await
+        };
+        self.finish("replay", work).await
     }
 
     async fn copy_permit(&self) -> Result<OwnedSemaphorePermit, Error> {

@@ -1,0 +1,1 @@
+../../../../../fsm-guest/examples/map-go/memory.go

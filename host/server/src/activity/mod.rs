@@ -1,0 +1,312 @@
+//! Samples the requests of clients, to tell who keeps this node busy, and lists the slow ones.
+//!
+//! Most requests cost only a counter and a random number. All grouping happens when somebody asks.
+
+mod summary;
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rkv_api::cluster::activity::{Activity, SlowRequest};
+use rkv_types::clock;
+
+/// A report covers the present window and the one before.
+const WINDOW: Duration = Duration::from_secs(10);
+
+/// The sample of one window.
+const SAMPLES: usize = 1_024;
+
+const SLOW: Duration = Duration::from_millis(100);
+const MAX_SLOW: usize = 128;
+
+/// The length to which keys, paths and names are cut.
+const TEXT_BYTES: usize = 128;
+
+/// Monitoring routes. They would make an idle cluster look busy, and count a failed probe as an error.
+const OBSERVING: [&str; 10] = [
+    "/activity",
+    "/console",
+    "/health",
+    "/livez",
+    "/readyz",
+    "/metrics",
+    "/servers",
+    "/state",
+    "/stats",
+    "/whoami",
+];
+
+/// Whether the requests of a route count as traffic.
+pub(crate) fn is_traffic(route: &str) -> bool {
+    !OBSERVING.iter().any(|path| route.starts_with(path))
+}
+
+/// A message for the store, with the function that finds its first key.
+pub(crate) type Message = (Bytes, fn(Bytes) -> Option<Vec<u8>>);
+
+/// The details that handlers add to a request.
+#[derive(Default)]
+pub(crate) struct Notes {
+    message: RefCell<Option<Message>>,
+    calls: Cell<usize>,
+}
+
+tokio::task_local! {
+    pub(crate) static NOTES: Notes;
+}
+
+/// Notes a message for the store. Of several, the last one counts.
+pub(crate) fn note_message(message: Message) {
+    let _ = NOTES.try_with(|notes| notes.message.replace(Some(message)));
+}
+
+/// Notes the number of calls in a batch.
+pub(crate) fn note_calls(calls: usize) {
+    let _ = NOTES.try_with(|notes| notes.calls.set(calls));
+}
+
+/// A request that has ended.
+pub(crate) struct Ended<'a> {
+    pub(crate) user: Option<&'a str>,
+    /// The port is 0 behind a proxy.
+    pub(crate) address: SocketAddr,
+    pub(crate) method: &'static str,
+    pub(crate) path: &'a str,
+    pub(crate) status: u16,
+    pub(crate) started: Instant,
+    /// Whether the request may have waited on purpose, as for a lock.
+    pub(crate) may_wait: bool,
+}
+
+#[derive(Debug, Clone)]
+struct Sample {
+    /// The user and the address, without the port.
+    caller: String,
+    port: u16,
+    route: String,
+    key: Option<Vec<u8>>,
+    calls: usize,
+    elapsed: Duration,
+}
+
+impl Sample {
+    fn of(request: &Ended<'_>, elapsed: Duration) -> Self {
+        let cut = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES)].to_owned();
+        let (message, calls) = NOTES
+            .try_with(|notes| (notes.message.take(), notes.calls.get()))
+            .unwrap_or_default();
+        let key = message.and_then(|(bytes, first_key)| first_key(bytes));
+        let user = request.user.map(|user| cut(user) + "@").unwrap_or_default();
+        Self {
+            caller: format!("{user}{}", request.address.ip().to_canonical()),
+            port: request.address.port(),
+            route: format!("{} {}", request.method, cut(request.path)),
+            key: key.map(|key| key[..key.len().min(TEXT_BYTES)].to_vec()),
+            calls: calls.max(1),
+            elapsed,
+        }
+    }
+}
+
+/// A uniform sample of the requests of a time (reservoir sampling).
+#[derive(Debug, Clone)]
+struct Window {
+    began: Instant,
+    requests: usize,
+    samples: Vec<Sample>,
+}
+
+impl Window {
+    fn from(began: Instant) -> Self {
+        Self {
+            began,
+            requests: 0,
+            samples: Vec::new(),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Records {
+    /// The earlier window, and the present one.
+    windows: [Window; 2],
+    /// Newest first.
+    slow: VecDeque<SlowRequest>,
+}
+
+impl Records {
+    fn advance(&mut self, now: Instant) {
+        let began = self.windows[1].began;
+        if now >= began + 2 * WINDOW {
+            self.windows = [Window::from(now), Window::from(now)];
+        } else if now >= began + WINDOW {
+            self.windows[0] = std::mem::replace(&mut self.windows[1], Window::from(began + WINDOW));
+        }
+    }
+}
+
+/// The recent requests of a node, in a fixed amount of memory.
+#[derive(Debug)]
+pub(crate) struct Sampler(Mutex<Records>);
+
+impl Default for Sampler {
+    fn default() -> Self {
+        let now = Instant::now();
+        Self(Mutex::new(Records {
+            windows: [Window::from(now), Window::from(now)],
+            slow: VecDeque::new(),
+        }))
+    }
+}
+
+impl Sampler {
+    /// Counts a request. Must be called within the request's [`NOTES`].
+    pub(crate) fn add(&self, request: &Ended<'_>, now: Instant) {
+        let elapsed = now - request.started;
+        let (place, is_slow) = {
+            let mut records = self.0.lock();
+            records.advance(now);
+            let window = &mut records.windows[1];
+            window.requests += 1;
+            let place = if window.requests <= SAMPLES {
+                0
+            } else {
+                fastrand::usize(..window.requests)
+            };
+            (place, elapsed >= SLOW && !request.may_wait)
+        };
+        if place >= SAMPLES && !is_slow {
+            return;
+        }
+        // Without the lock, because this decodes a message.
+        let sample = Sample::of(
+            request,
+            if request.may_wait {
+                Duration::ZERO
+            } else {
+                elapsed
+            },
+        );
+        let mut records = self.0.lock();
+        if is_slow {
+            records.slow.truncate(MAX_SLOW - 1);
+            records.slow.push_front(SlowRequest {
+                time_ms: clock::now_ms(),
+                elapsed_ms: elapsed.as_millis() as u64,
+                caller: summary::with_port(&sample.caller, sample.port),
+                route: sample.route.clone(),
+                key: sample
+                    .key
+                    .as_deref()
+                    .map(|key| String::from_utf8_lossy(key).into_owned()),
+                status: request.status,
+            });
+        }
+        let samples = &mut records.windows[1].samples;
+        if samples.len() < SAMPLES {
+            samples.push(sample);
+        } else if let Some(replaced) = samples.get_mut(place) {
+            *replaced = sample;
+        }
+    }
+
+    /// The busiest callers, prefixes and routes, and the slow requests.
+    pub(crate) fn report(&self, now: Instant) -> Activity {
+        let (windows, slow) = {
+            let mut records = self.0.lock();
+            records.advance(now);
+            (
+                records.windows.clone(),
+                records.slow.iter().cloned().collect(),
+            )
+        };
+        let seconds = (now - windows[0].began).as_secs_f64().max(1.0);
+        let weighted = windows.iter().flat_map(|window| {
+            let requests_per_second =
+                window.requests as f64 / window.samples.len() as f64 / seconds;
+            window.samples.iter().map(move |sample| summary::Weighted {
+                sample,
+                requests_per_second,
+            })
+        });
+        Activity {
+            slow,
+            ..summary::of(weighted.collect())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn send(sampler: &Sampler, port: u16, key: String, started: Instant, elapsed: Duration) {
+        let request = Ended {
+            user: None,
+            address: SocketAddr::from(([10, 0, 0, 1], port)),
+            method: "PUT",
+            path: "/keys/{key}",
+            status: 200,
+            started,
+            may_wait: false,
+        };
+        NOTES.sync_scope(Notes::default(), || {
+            note_message((key.into(), |bytes| Some(bytes.to_vec())));
+            sampler.add(&request, started + elapsed);
+        });
+    }
+
+    #[test]
+    fn one_of_twenty_connections_that_floods_a_deep_prefix_is_named() {
+        fastrand::seed(1);
+        let (sampler, start) = (Sampler::default(), Instant::now());
+        for number in 0..100_000_u32 {
+            let (port, key) = match number % 40 {
+                client @ 1..20 => (client as u16, format!("/registry/app{client}/{number}")),
+                _ => (777, format!("/registry/events/{:x}", fastrand::u64(..))),
+            };
+            send(
+                &sampler,
+                port,
+                key,
+                start + Duration::from_micros(150) * number,
+                Duration::from_millis(2),
+            );
+        }
+        assert!(
+            sampler
+                .0
+                .lock()
+                .windows
+                .iter()
+                .all(|window| window.samples.len() == SAMPLES)
+        );
+        let report = sampler.report(start + Duration::from_secs(15));
+        let busiest = &report.prefixes[0];
+        assert_eq!(
+            (&*busiest.name, busiest.mostly.as_deref()),
+            ("/registry/events/", Some("10.0.0.1:777"))
+        );
+        assert!(
+            (3_200.0..3_800.0).contains(&busiest.calls_per_second),
+            "{report:?}"
+        );
+        assert_eq!((report.median_us, report.slow.len()), (2_000, 0));
+        assert_eq!(sampler.report(start + Duration::from_secs(60)).callers, []);
+    }
+
+    #[test]
+    fn the_newest_slow_requests_outlast_their_window() {
+        let (sampler, start) = (Sampler::default(), Instant::now());
+        (0..200).for_each(|number| send(&sampler, 5, format!("key{number}"), start, SLOW));
+        let slow = sampler.report(start + 10 * WINDOW).slow;
+        assert_eq!(
+            (slow.len(), slow[0].key.as_deref(), slow[0].elapsed_ms),
+            (MAX_SLOW, Some("key199"), 100)
+        );
+    }
+}
