@@ -87,6 +87,7 @@ def screens(lease, quota):
         ("state", "machines?name=main&tab=state", "Next page"),
         ("events", "machines?name=ledger&tab=events", "Listening"),
         ("log", "machines?name=ledger&tab=log", "Nothing logged"),
+        ("no-failures", "machines?name=ledger&tab=failures", "No failures"),
         ("users", "access", "Set password"),
         ("roles", "access?tab=roles", "readwrite sessions/*"),
         ("tokens", "access?tab=tokens", "in 90 days"),

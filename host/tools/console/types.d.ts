@@ -127,6 +127,57 @@ type Stats = {
 
 type NodeStats = { id: number; stats: Stats | null };
 
+type Busy = { name: string; calls_per_second: number; mostly?: string };
+
+type Activity = {
+  node: number;
+  calls_per_second: number;
+  median_us: number;
+  p99_us: number;
+  callers: Busy[];
+  prefixes: Busy[];
+  routes: Busy[];
+  slow: { time_ms: number; elapsed_ms: number; caller: string; route: string; key: string | null; status: number }[];
+};
+
+type ModuleName = { id: string; name: string; version: string };
+
+type RecordedCall = {
+  index: number;
+  /** The number of a query on its node. */
+  query?: number;
+  time_ms: number;
+  caller: string | null;
+  input: string;
+  fuel: number;
+};
+
+type FailureGroup = {
+  count: number;
+  first_ms: number;
+  function: string;
+  module: ModuleName;
+  error: string;
+  stack: string[];
+  /** Newest first, and never empty. */
+  calls: RecordedCall[];
+};
+
+type Failures = { node: number; groups: FailureGroup[] };
+
+type Replay = {
+  call: RecordedCall;
+  module: ModuleName;
+  ending: "succeeded" | "refused" | "failed";
+  result: string;
+  stack: string[];
+  log: string[];
+  reads: { key: string; value: string | null }[];
+  writes: { key: string; old: string | null; new: string | null }[];
+  events: string[];
+  more: boolean;
+};
+
 type Outage = { summary: string; steps: { text: string; command: string | null }[] };
 
 type Settings = Record<string, string>;

@@ -16,6 +16,8 @@ export const clusterStats = () => ({
   ...call("GET", ["stats"], { scope: "cluster" }, ["status", "--checks"]),
   seconds: 4,
 });
+/** @param {number} [node] */
+export const activity = (node) => ({ ...call("GET", ["activity"], { node }, ["top"]), seconds: 4 });
 export const readiness = () => ({ ...call("GET", ["readyz"]), seconds: 4 });
 export const members = () => ({ ...call("GET", ["servers"]), seconds: 4 });
 /** @param {number} id */
@@ -376,3 +378,15 @@ export const events = (machine, after) =>
 /** @param {string} machine @param {number} node @param {number} [after] */
 export const log = (machine, node, after) =>
   call("GET", ["machines", machine, "log"], { node, after }, ["machine", "logs", "--node", String(node)], machine);
+/** @param {string} machine @param {number} [node] */
+export const failures = (machine, node) =>
+  call("GET", ["machines", machine, "failures"], { node }, ["machine", "failures"], machine);
+/** @param {string} machine @param {number} node @param {RecordedCall} recorded */
+export function replay(machine, node, { index, query }) {
+  const [name, number] = query === undefined ? ["index", index] : ["query", query];
+  const words = ["machine", "replay", `--${name}`, String(number), "--node", String(node)];
+  return patient({
+    ...call("POST", ["machines", machine, "replay"], { [name]: number, node }, words, machine),
+    isRead: true,
+  });
+}

@@ -2,7 +2,7 @@
 
 import { send } from "./api.js";
 import * as calls from "./calls.js";
-import { every } from "./time.js";
+import { every, wait } from "./time.js";
 
 export const KEPT_MS = 15 * 60_000;
 const INTERVAL_MS = 2000;
@@ -117,6 +117,26 @@ export const watchCluster = (signal) => every(signal, INTERVAL_MS, () => look(si
 export function onLook(signal, show) {
   monitor.addEventListener("change", show, { signal });
   show();
+}
+
+/**
+ * Asks each node for its own records. Throws if none answers.
+ * @param {(node: number) => Call} callOf @param {AbortSignal} signal
+ */
+export async function askEach(callOf, signal) {
+  if (!monitor.time) await wait(signal, 5000, [[monitor, "change"]]);
+  /** @type {unknown} */
+  let failure = monitor.error ?? new Error("The node does not answer.");
+  /** @param {unknown} error */
+  const note = (error) => {
+    failure = error;
+  };
+  const { nodes } = monitor;
+  const all = await Promise.all(
+    nodes.map(({ id, stats }) => stats && send(callOf(id), { signal, retries: 0 }).catch(note)),
+  );
+  if (!all.some(Boolean)) throw failure;
+  return { answers: all.filter(Boolean), silent: nodes.filter((_, at) => !all[at]).map(({ id }) => id) };
 }
 
 /**

@@ -6,13 +6,14 @@ import { h, patch, view } from "../lib/dom.js";
 import { counted, digits, size } from "../lib/formats.js";
 import { failedChecks, findings, leader, missingMajority, verdict } from "../lib/health.js";
 import { KEPT_MS, lagOf, look, monitor, onLook } from "../lib/monitor.js";
-import { forRight } from "../lib/rights.js";
+import { forRight, forRoot } from "../lib/rights.js";
 import { session } from "../lib/session.js";
 import { quoted } from "../lib/shell.js";
 import { ask } from "../ui/ask.js";
 import { showOnce, tell } from "../ui/dialog.js";
 import { graph } from "../ui/graph.js";
 import { asCommand, badge, button, copyable, notice, problem, table } from "../ui/parts.js";
+import { activity } from "./activity.js";
 
 /** @param {number} id */
 function transfer(id) {
@@ -221,5 +222,6 @@ export const clusterScreen = () =>
         ),
         lines,
       ),
+      !forRoot() && activity(),
     ];
   });

@@ -6,7 +6,7 @@ import * as calls from "../../lib/calls.js";
 import { chooseFile, fill, h, patch, view } from "../../lib/dom.js";
 import { size } from "../../lib/formats.js";
 import { look, machines, monitor, onLook } from "../../lib/monitor.js";
-import { forCalls, forFunction, forRight } from "../../lib/rights.js";
+import { forCalls, forFunction, forRight, forRoot } from "../../lib/rights.js";
 import { follow, go, link } from "../../lib/route.js";
 import { hasTables } from "../../lib/schema.js";
 import { ask } from "../../ui/ask.js";
@@ -14,6 +14,7 @@ import { controlIn } from "../../ui/form.js";
 import { following } from "../../ui/live.js";
 import { badge, button, empty, loading, notice, tabs } from "../../ui/parts.js";
 import { callTab } from "./call.js";
+import { failuresTab } from "./failures.js";
 import { collectEvents, eventsTab, forgetEvents, logTab } from "./feeds.js";
 import { keptView } from "./kept.js";
 import { originsTab } from "./origins.js";
@@ -33,6 +34,7 @@ const TABS = [
   ["state", "State", stateTab],
   ["events", "Events", eventsTab],
   ["log", "Log", logTab],
+  ["failures", "Failures", failuresTab],
   ["origins", "Origins", originsTab],
 ];
 
@@ -135,7 +137,9 @@ const views = (name, kind, onTab) =>
   view("stack", (signal) => {
     const [nav, content] = [h("div"), h("div")];
     const first = kind.hasTables && !forFunction(name) ? "tables" : "versions";
-    const offered = TABS.filter(([id]) => (id === "origins" ? kind.hasTables : id !== "tables" || !kind.isStore));
+    /** @type {Record<string, boolean>} */
+    const isOffered = { tables: !kind.isStore, failures: !forRoot(), origins: kind.hasTables };
+    const offered = TABS.filter(([id]) => isOffered[id] ?? true);
     let shown = "";
     follow(signal, ["tab"], ({ tab }) => {
       const [chosen, , build] = TABS.find(([id]) => id === tab) ?? TABS.find(([id]) => id === first) ?? TABS[0];

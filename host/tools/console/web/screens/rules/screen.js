@@ -5,7 +5,7 @@ import { shownName, toText } from "../../lib/bytes.js";
 import * as calls from "../../lib/calls.js";
 import { fill, h, view } from "../../lib/dom.js";
 import { dateTime, digits, size } from "../../lib/formats.js";
-import { forAnyRules, forRulesOf } from "../../lib/rights.js";
+import { forAnyRules, forRoot, forRulesOf } from "../../lib/rights.js";
 import { follow, link } from "../../lib/route.js";
 import { following } from "../../ui/live.js";
 import { asCommand, badge, button, commands, empty, facts, forbidden, notice, table } from "../../ui/parts.js";
@@ -50,6 +50,11 @@ const row = (rule) => [
   [changeOf(rule), remark(rule.message)],
 ];
 
+/** Rules run in the calls of `main`. */
+const failuresLink = () =>
+  !forRoot() &&
+  h("a", { class: "quiet", href: link("machines", { name: "main", tab: "failures" }) }, "Recent failures");
+
 function list() {
   /** @type {import("../../lib/rule-calls.js").Edits} */
   const edits = [["keys", "1000"]];
@@ -67,7 +72,12 @@ function list() {
         "hint",
         "A rule can refuse any change of the keys below its prefix. Rules run in the order of their names.",
       ),
-      button("Add a rule", () => add()),
+      h(
+        "div",
+        "bar",
+        failuresLink(),
+        button("Add a rule", () => add()),
+      ),
     ),
     following((signal) => send(calls.rules(), { signal }), draw),
     asCommand(calls.rules()),
@@ -86,6 +96,7 @@ function actions(rule) {
     rule.state === "failed" && button("Start again", () => startAgain(rule), { lacks }),
     rule.has_previous && button("Roll back", () => rollBack(rule), { lacks }),
     button("Remove", () => remove(rule), { kind: "destructive", lacks }),
+    failuresLink(),
   );
 }
 
