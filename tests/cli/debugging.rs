@@ -224,7 +224,7 @@ async fn a_file_of_calls_tests_a_memory_machine_and_a_rule() {
 async fn the_templates_pass_their_tests_and_are_shipped_only_once() {
     let cluster = Cluster::start(1).await;
     let tools = rkvd().parent().expect("a folder").join("../guests/tools");
-    for language in ["python", "js", "go"] {
+    for language in ["go", "python", "js"] {
         let text = format!(
             "for bin in {}/*/{{bin,node_modules/.bin}} ${{XDG_DATA_HOME:-~/.local/share}}/rkv/go/bin; do PATH=$bin:$PATH; done
              rkv module new {language} --{language}; rkv module test {language}

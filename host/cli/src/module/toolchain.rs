@@ -160,6 +160,10 @@ impl Language {
         {
             return Ok(path);
         }
+        // Go would find its build id in the wrapped module, and leave the file as it is.
+        if path.exists() {
+            fs::remove_file(&path).with_context(|| format!("cannot replace {}", path.display()))?;
+        }
         let mut words = self.build_line().split(' ');
         let tool = words.next().unwrap_or_default();
         let own = [".venv/bin", "node_modules/.bin"].map(|bin| place.join(bin).join(tool));
