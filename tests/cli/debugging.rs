@@ -179,15 +179,15 @@ async fn top_names_the_client_that_floods_a_prefix_and_du_counts_its_keys() {
         client.put(&format!("app/{number}"), "calm").await;
     }
     // One run of curl keeps its connection, as the library of a client would.
-    let flood = "curl -sf -X POST \"$RKV_ENDPOINTS/keys/app/cache/[000-199]?val=x\"";
-    let flood = async || drop(script(&cluster, flood).await);
-    let top = command(&cluster, &["top"]);
-    streams(
-        top,
-        "app/cache/                        mostly by 127.0.0.1:",
-        flood,
-    )
-    .await;
+    let flood = r#"curl -sf -X POST "$RKV_ENDPOINTS/keys/app/cache/[000-199]?val=[0-1]" >/dev/null
+                   rkv top --times 1"#;
+    let top = script(&cluster, flood).await;
+    let mut prefixes = top.lines().skip_while(|line| !line.ends_with("key prefix"));
+    assert_contains!(
+        prefixes.nth(1).expect("a row"),
+        "app/cache/ ",
+        "mostly by 127.0.0.1:"
+    );
 
     let sizes = said(&cluster, "du app/", 0).await;
     let sizes: Vec<_> = sizes.split_whitespace().collect();
