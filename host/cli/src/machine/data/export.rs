@@ -7,9 +7,9 @@ use rkv_api::machines::pairs::PairsHeader;
 use rkv_client::tables::Column;
 use rkv_client::{Client, operator};
 
-use super::csv;
-use super::header::{Header, UNFINISHED_IMPORT};
+use super::header::Header;
 use super::row::{Fields, Line};
+use super::{csv, pairs};
 use crate::archive::{self, Reading};
 use crate::args::data::{Export, Format};
 use crate::common::output::shown;
@@ -49,9 +49,7 @@ impl Printer {
         let line = str::from_utf8(line)?;
         let is_first = self.columns.is_none();
         if is_first && let Ok(header) = serde_json::from_str::<PairsHeader>(line) {
-            if header.unfinished_import {
-                eprintln!("warning: {UNFINISHED_IMPORT}");
-            }
+            pairs::warn_if_unfinished(&header);
             self.columns = Some(Vec::new());
         } else if is_first {
             let header = Header::parse(line, &[])?;

@@ -77,7 +77,7 @@ fn read(
     bail!("its end is missing, so export it again")
 }
 
-fn warn_if_unfinished(header: &PairsHeader) {
+pub(super) fn warn_if_unfinished(header: &PairsHeader) {
     if header.unfinished_import {
         warn(UNFINISHED_IMPORT);
     }
