@@ -1,4 +1,4 @@
-//! What format 6 has stored. These pairs are also the test vectors of `docs/reference/services.md`.
+//! The pairs as format 6 stores them. These pairs are also the test vectors of `docs/reference/services.md`.
 
 use rkv_tables::Test;
 use rkv_tables::rkv_fsm::stored::Span;
