@@ -133,7 +133,7 @@ async fn the_queries_of_a_batch_see_one_state(steady: &SteadyCluster) {
 }
 
 #[tokio::test]
-async fn a_trap_of_a_plain_module_affects_no_other_call() {
+async fn a_trapping_command_does_not_affect_the_other_calls_of_a_batch() {
     let (_cluster, node) = Cluster::single(&[]).await;
     node.add_guest("counter", "rkv-faulty").await;
     let (path, text) = ("/machines/counter/batch", |text| json!({ "text": text }));
@@ -151,7 +151,7 @@ async fn a_trap_of_a_plain_module_affects_no_other_call() {
 }
 
 #[tokio::test]
-async fn a_batch_ends_when_its_client_stops_waiting() {
+async fn remaining_commands_fail_with_batch_ended_when_the_wait_time_expires() {
     let (_cluster, node) = Cluster::single(&[]).await;
     let batch = json!({ "commands": vec![add("a"); 1_000] });
     let answer = send(&node, &format!("{STORE}?wait=1ms"), &[], batch).await;
@@ -159,7 +159,7 @@ async fn a_batch_ends_when_its_client_stops_waiting() {
 }
 
 #[tokio::test]
-async fn each_call_needs_its_own_right() {
+async fn each_call_in_a_batch_is_authorized_separately() {
     let cluster = secured().await;
     let node = cluster.client(3);
     let root = log_in(&node, "root").await;
@@ -181,7 +181,7 @@ async fn each_call_needs_its_own_right() {
 }
 
 #[tokio::test]
-async fn changes_of_rights_do_not_reorder_a_batch() {
+async fn concurrent_permission_changes_do_not_reorder_a_batch() {
     let cluster = secured().await;
     let node = cluster.client(3);
     let root = log_in(&node, "root").await;
@@ -210,7 +210,7 @@ async fn changes_of_rights_do_not_reorder_a_batch() {
 }
 
 #[tokio::test]
-async fn an_end_user_gets_only_allowed_functions_and_pays_for_each_call() {
+async fn an_end_user_batch_runs_only_allowed_functions_and_each_call_is_rate_limited() {
     let (cluster, issuer) = start_with(1, &["--max-caller-rate=4"]).await;
     let (node, path) = (cluster.client(1), "/machines/notes/batch");
     let bearer = |name: &str| issuer.bearer(1, json!({ "sub": name }));
@@ -271,7 +271,7 @@ async fn the_audit_log_has_a_line_for_each_command() {
 }
 
 #[tokio::test]
-async fn each_outcome_is_true_through_a_killed_leader_and_a_repeat_applies_each_command_once() {
+async fn outcomes_are_accurate_after_a_leader_crash_and_a_retry_applies_each_command_once() {
     let mut cluster = Cluster::start_electing(3, &[]).await;
     let leader = cluster.leader().await;
     let node = cluster.client(cluster.others(leader)[0]);

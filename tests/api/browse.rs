@@ -33,7 +33,7 @@ async fn all_names(node: &Client, path: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn folders_and_searches_agree_with_a_plain_list_whatever_the_size_of_the_pages() {
+async fn folder_listings_and_searches_match_the_stored_keys_at_any_page_size() {
     let (_cluster, node) = Cluster::single(&[]).await;
     let mut random = fastrand::Rng::with_seed(47);
     let mut word = || -> String {
@@ -139,7 +139,7 @@ async fn parameters_that_contradict_each_other_are_refused() {
 }
 
 #[tokio::test]
-async fn a_user_finds_only_what_it_may_read() {
+async fn listings_and_searches_return_only_keys_that_the_user_may_read() {
     let cluster = secured().await;
     let node = cluster.client(3);
     let (root, alice) = (log_in(&node, "root").await, log_in(&node, "alice").await);
@@ -186,7 +186,7 @@ async fn a_user_finds_only_what_it_may_read() {
 }
 
 #[tokio::test]
-async fn the_history_of_a_key_has_its_versions_and_what_it_was_before_them() {
+async fn key_history_lists_versions_newest_first_including_the_last_one_before_a_compaction() {
     let (_cluster, node) = Cluster::single(&[]).await;
     node.put("quiet", "old").await;
     for value in ["a", "b"] {
@@ -233,7 +233,7 @@ async fn the_history_of_a_key_has_its_versions_and_what_it_was_before_them() {
 }
 
 #[tokio::test]
-async fn a_history_can_be_read_while_each_write_drops_its_oldest_revision() {
+async fn key_history_is_readable_while_concurrent_writes_trim_old_revisions() {
     let (_cluster, node) = Cluster::single(&[]).await;
     node.send(Method::PUT, "/history?max_changes=3", "")
         .await
@@ -257,7 +257,7 @@ async fn a_history_can_be_read_while_each_write_drops_its_oldest_revision() {
 }
 
 #[tokio::test]
-async fn a_put_can_keep_the_lease_and_leases_come_in_pages() {
+async fn keep_lease_preserves_the_lease_of_a_key_and_lease_listings_are_paginated() {
     let (_cluster, node) = Cluster::single(&[]).await;
     for (id, ttl) in [(3, "1h"), (1, "2h"), (2, "3h")] {
         node.post(&format!("/leases?ttl={ttl}&id={id}"), "")

@@ -86,7 +86,7 @@ async fn write_from(node: &Client, host: &str, origin: &str) -> Answer {
 }
 
 #[tokio::test]
-async fn a_page_of_the_node_itself_can_write() {
+async fn a_same_origin_page_can_write_unless_its_host_is_unknown() {
     let (cluster, node) = Cluster::single(&["--allowed-host", "rkv.example.com"]).await;
     let own = cluster.http_addr(1).to_string();
     write_from(&node, &own, &format!("http://{own}"))

@@ -48,7 +48,7 @@ async fn a_caller_above_its_rate_is_refused_and_others_are_not() {
 }
 
 #[tokio::test]
-async fn only_a_trusted_proxy_tells_visitors_apart() {
+async fn visitors_are_rate_limited_by_x_forwarded_for_only_behind_a_trusted_proxy() {
     for (proxy, is_trusted) in [("127.0.0.0/8", true), ("192.0.2.0/24", false)] {
         let flags = ["--max-caller-rate=1", "--trusted-proxy", proxy];
         let (cluster, _issuer) = start_with(1, &flags).await;
@@ -67,7 +67,7 @@ async fn only_a_trusted_proxy_tells_visitors_apart() {
 }
 
 #[tokio::test]
-async fn a_loop_pauses_only_that_function_for_its_caller_even_below_the_fuel_of_a_call() {
+async fn excessive_fuel_use_blocks_only_that_function_for_that_caller() {
     let (cluster, issuer) = start_with(1, &["--request-timeout-ms=60000"]).await;
     let (node, ann) = (cluster.client(1), issuer.bearer(1, json!({})));
     // On a busy host, a lone caller repays the fuel of a loop while it waits for the answer.
@@ -102,7 +102,7 @@ async fn upload(cluster: &Cluster, path: &str) -> TcpStream {
 }
 
 #[tokio::test]
-async fn unfinished_bodies_of_a_visitor_take_only_its_share_of_memory() {
+async fn unfinished_uploads_of_a_visitor_cannot_exhaust_the_memory_for_other_callers() {
     let (cluster, issuer) = start_with(1, &["--body-timeout-ms=120000"]).await;
     let (node, ann) = (cluster.client(1), issuer.bearer(1, json!({})));
     let root = log_in(&node, "root").await;

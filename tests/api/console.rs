@@ -9,7 +9,7 @@ use crate::users::secured;
 const BROWSER: &[(&str, &str)] = &[("accept", "text/html,*/*"), ("sec-fetch-site", "none")];
 
 #[tokio::test]
-async fn a_browser_is_led_to_the_console_and_runs_nothing_else() {
+async fn browsers_are_redirected_to_the_console_and_stored_values_are_sandboxed() {
     let steady = SteadyCluster::start().await;
     let node = steady.leader();
     let open = async |path| node.send_with(Method::GET, path, BROWSER, "").await;
@@ -49,7 +49,7 @@ async fn the_console_can_be_turned_off() {
 }
 
 #[tokio::test]
-async fn a_script_is_not_offered_the_dialog_of_the_browser() {
+async fn a_401_for_a_script_request_offers_bearer_instead_of_basic_auth() {
     let cluster = secured().await;
     let node = cluster.client(2);
     let script = [("x-requested-with", "anything")];
@@ -64,7 +64,7 @@ async fn a_script_is_not_offered_the_dialog_of_the_browser() {
 }
 
 #[tokio::test]
-async fn one_node_tells_the_checks_requests_and_log_of_another() {
+async fn a_node_serves_the_health_checks_request_counts_and_module_log_of_a_peer() {
     let mut cluster = Cluster::start(3).await;
     let (asked, other) = (cluster.client(1), cluster.client(2));
     asked.add_guest("faulty", "rkv-faulty").await;

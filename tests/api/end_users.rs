@@ -58,7 +58,7 @@ pub(crate) async fn me(node: &Client, bearer: &str) -> Answer {
 }
 
 #[tokio::test]
-async fn only_allowed_functions_answer_end_users_and_visitors() {
+async fn end_users_and_visitors_can_call_only_allowed_functions() {
     let (cluster, issuer) = start(1).await;
     let (node, ann) = (cluster.client(1), issuer.bearer(1, json!({})));
     let root = log_in(&node, "root").await;
@@ -145,7 +145,7 @@ async fn every_node_serves_a_good_token_and_refuses_bad_ones() {
 }
 
 #[tokio::test]
-async fn keys_rotate_and_outlast_their_issuer_and_a_restart() {
+async fn rotated_signing_keys_stay_usable_after_an_issuer_outage_and_a_restart() {
     let (mut cluster, mut issuer) = start(1).await;
     let node = cluster.client(1);
     let [old, new] = [1, 2].map(|key| issuer.bearer(key, json!({})));
@@ -173,7 +173,7 @@ async fn keys_rotate_and_outlast_their_issuer_and_a_restart() {
 }
 
 #[tokio::test]
-async fn a_live_query_ends_with_its_token() {
+async fn a_live_query_ends_when_its_token_expires() {
     let (cluster, issuer) = start(1).await;
     let node = cluster.client(1);
     let ended = eventually("a stream that began in time", async || {
@@ -193,7 +193,7 @@ async fn a_live_query_ends_with_its_token() {
 }
 
 #[tokio::test]
-async fn a_backend_acts_with_the_prefix_of_its_right() {
+async fn a_backend_impersonates_end_users_under_the_prefix_of_its_act_permission() {
     let (cluster, _issuer) = start(1).await;
     let node = cluster.client(1);
     let root = log_in(&node, "root").await;
@@ -237,7 +237,7 @@ async fn a_backend_acts_with_the_prefix_of_its_right() {
 }
 
 #[tokio::test]
-async fn a_visitor_sees_refusals_and_advice_but_no_exceptions() {
+async fn a_visitor_sees_application_errors_and_sign_in_hints_but_no_exception_details() {
     let (cluster, _issuer) = start(1).await;
     let node = cluster.client(1);
     let taken: Value = call(&node, &[], "notes/commands/taken")
@@ -264,7 +264,7 @@ async fn a_visitor_sees_refusals_and_advice_but_no_exceptions() {
 }
 
 #[tokio::test]
-async fn an_allowed_origin_opens_only_functions_and_goes_with_its_machine() {
+async fn an_allowed_origin_reaches_only_functions_and_is_removed_with_its_machine() {
     const SHARED: &str = "access-control-allow-origin";
     let (cluster, _issuer) = start(1).await;
     let node = cluster.client(1);
@@ -324,7 +324,7 @@ async fn an_allowed_origin_opens_only_functions_and_goes_with_its_machine() {
 }
 
 #[tokio::test]
-async fn an_idle_stream_ends_with_its_origin_or_its_key() {
+async fn an_idle_stream_ends_when_its_origin_or_signing_key_is_removed() {
     let (cluster, issuer) = start(1).await;
     let (node, addr) = (cluster.client(1), cluster.http_addr(1));
     let http = rkv_tests::http_builder().timeout(TIMEOUT);

@@ -10,7 +10,7 @@ async fn add(client: &Client, key: &str, number: u32) -> rkv_tests::Answer {
 }
 
 #[tokio::test]
-async fn a_repeated_write_has_the_first_answer_on_every_node() {
+async fn a_retried_write_returns_the_original_response_on_leader_and_follower() {
     let steady = SteadyCluster::start().await;
     let [leader, follower] = steady.roles();
     assert_eq!(add(&follower, "first", 1).await.expect(200).text(), "1");
@@ -25,7 +25,7 @@ async fn a_repeated_write_has_the_first_answer_on_every_node() {
 }
 
 #[tokio::test]
-async fn the_answer_survives_a_restart_from_a_snapshot_and_a_failover() {
+async fn the_stored_response_survives_a_failover_and_a_restart_from_a_snapshot() {
     let flags = ["--snapshot-entries", "20", "--keep-entries", "2"];
     let mut cluster = Cluster::start_with(3, &flags).await;
     let leader = cluster.leader().await;

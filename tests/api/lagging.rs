@@ -62,7 +62,7 @@ async fn token_of_alice<'a>(root: &As<'_>, node: &'a Client) -> As<'a> {
 }
 
 #[tokio::test]
-async fn a_new_password_ends_the_old_one_and_its_logins() {
+async fn a_lagging_node_refuses_the_old_password_and_its_tokens_after_a_password_change() {
     let (_cluster, leader, late) = start().await;
     let root = log_in(&leader, "root").await;
     let login = with(&late, &log_in(&leader, "alice").await.header);
@@ -102,7 +102,7 @@ async fn a_token_that_was_removed_or_replaced_is_refused() {
 }
 
 #[tokio::test]
-async fn rights_begin_and_end_with_the_next_request() {
+async fn a_lagging_node_applies_permission_changes_to_the_next_request() {
     let (_cluster, leader, late) = start().await;
     assert_eq!(statuses(&with(&late, PASSWORD)).await, [200; 6]);
     let (root, alice) = (log_in(&leader, "root").await, log_in(&late, "alice").await);
@@ -116,7 +116,7 @@ async fn rights_begin_and_end_with_the_next_request() {
 }
 
 #[tokio::test]
-async fn a_stream_begins_with_its_right_and_ends_with_its_token() {
+async fn a_stream_opens_right_after_a_grant_and_ends_when_its_token_is_revoked() {
     let (_cluster, leader, late) = start().await;
     let root = log_in(&leader, "root").await;
     late.get("/keys").await.expect(401);
@@ -148,7 +148,7 @@ async fn a_stream_begins_with_its_right_and_ends_with_its_token() {
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_catch_up_denies_nobody_a_right() {
+async fn a_node_without_quorum_returns_503_instead_of_a_possibly_stale_403() {
     let (mut cluster, leader, late) = start().await;
     let root = log_in(&leader, "root").await;
     root.send(Method::DELETE, "/users/alice/roles/root", "")
@@ -167,7 +167,7 @@ async fn a_node_that_cannot_catch_up_denies_nobody_a_right() {
 }
 
 #[tokio::test]
-async fn a_module_can_be_tried_and_read_right_after_its_upload() {
+async fn a_lagging_node_can_dry_run_and_serve_a_module_right_after_its_upload() {
     let mut cluster = Cluster::start(2).await;
     let (leader, module) = (cluster.client(1), guest("rkv-faulty"));
     leader.add_machine("counter", module, "").await;

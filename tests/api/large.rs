@@ -59,7 +59,7 @@ async fn until_emptied(client: &Client) {
 /// again.
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_large_lease_expires_and_so_do_later_ones() {
+async fn a_lease_with_many_keys_expires_and_does_not_block_later_expirations() {
     let cluster = start_for_long_keys(1).await;
     let client = cluster.client(1);
     client.post("/leases?ttl=5s&id=7", "").await.expect(200);
@@ -86,7 +86,7 @@ async fn a_large_lease_expires_and_so_do_later_ones() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_large_lease_is_revoked_and_a_watch_gets_every_key() {
+async fn revoking_a_lease_with_many_keys_sends_every_delete_to_a_watch() {
     let cluster = start_for_long_keys(1).await;
     let client = cluster.client(1);
     client.post("/leases?ttl=600s&id=7", "").await.expect(200);
@@ -108,7 +108,7 @@ async fn a_large_lease_is_revoked_and_a_watch_gets_every_key() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_large_prefix_is_deleted_once_unless_the_delete_has_a_condition() {
+async fn a_large_prefix_delete_is_idempotent_and_is_refused_if_conditional() {
     let mut cluster = start_for_long_keys(3).await;
     let follower = cluster.follower().await;
     let client = cluster.client(follower);
@@ -132,7 +132,7 @@ async fn a_large_prefix_is_deleted_once_unless_the_delete_has_a_condition() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn what_exceeds_the_memory_of_the_module_is_deleted_in_smaller_parts() {
+async fn large_deletes_and_lease_revocations_succeed_with_little_module_memory() {
     let cluster = start_for_long_keys(1).await;
     let client = cluster.client(1);
     activate_with(&client, "memory_mb=6").await;
@@ -146,7 +146,7 @@ async fn what_exceeds_the_memory_of_the_module_is_deleted_in_smaller_parts() {
 }
 
 #[tokio::test]
-async fn the_history_gives_way_to_puts_and_rkv_compact_frees_the_rest() {
+async fn puts_evict_history_at_the_quota_and_rkv_compact_frees_the_rest() {
     let (cluster, client) = Cluster::single(&[]).await;
     activate_with(&client, "quota_mb=2").await;
     for _ in 0..40 {
@@ -164,7 +164,7 @@ async fn the_history_gives_way_to_puts_and_rkv_compact_frees_the_rest() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn one_delete_and_a_compaction_free_a_short_disk() {
+async fn a_delete_and_a_compaction_make_a_nearly_full_disk_writable_again() {
     let (cluster, _disk) = Cluster::start_on_disk(64, &[]).await;
     let client = cluster.client(1);
     activate_with(&client, "quota_mb=1000&force=true").await;

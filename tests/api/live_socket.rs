@@ -103,7 +103,7 @@ impl Socket {
 }
 
 #[tokio::test]
-async fn a_socket_carries_results_and_refusals_of_allowed_queries() {
+async fn a_socket_delivers_results_and_errors_only_for_allowed_queries() {
     let (cluster, issuer) = start_with(1, &[]).await;
     let (node, ann) = (cluster.client(1), issuer.bearer(1, json!({})));
     let mut socket = Socket::of_page(&cluster).await;
@@ -138,7 +138,7 @@ async fn a_socket_carries_results_and_refusals_of_allowed_queries() {
 }
 
 #[tokio::test]
-async fn a_socket_needs_an_allowed_origin_and_a_fit_caller() {
+async fn a_socket_requires_an_allowed_origin_and_valid_end_user_authentication() {
     let (cluster, _issuer) = start_with(1, &[]).await;
     let node = cluster.client(1);
     for (machine, origin) in [("notes", "https://other.example"), ("other", PAGE)] {
@@ -169,7 +169,7 @@ async fn a_socket_needs_an_allowed_origin_and_a_fit_caller() {
 }
 
 #[tokio::test]
-async fn a_socket_ends_with_its_token_unless_the_same_caller_renews_it() {
+async fn a_socket_closes_when_its_token_expires_unless_the_same_user_renews_the_token() {
     let (cluster, issuer) = start_with(1, &[]).await;
     let ann = issuer.bearer(1, json!({}));
     let mut renewed = Socket::expiring(&cluster, &issuer, Some(&ann)).await;
@@ -191,7 +191,7 @@ async fn a_socket_ends_with_its_token_unless_the_same_caller_renews_it() {
 }
 
 #[tokio::test]
-async fn a_socket_ends_with_its_issuer() {
+async fn a_socket_closes_when_the_issuer_of_its_token_is_removed() {
     let (cluster, issuer) = start_with(1, &[]).await;
     let (node, mut socket) = (cluster.client(1), Socket::of_page(&cluster).await);
     socket.auth(&issuer.bearer(1, json!({}))).await;
@@ -205,7 +205,7 @@ async fn a_socket_ends_with_its_issuer() {
 }
 
 #[tokio::test]
-async fn a_socket_ends_with_its_origin() {
+async fn a_socket_closes_when_its_origin_is_no_longer_allowed() {
     let (cluster, _issuer) = start_with(1, &[]).await;
     let (node, mut socket) = (cluster.client(1), Socket::of_page(&cluster).await);
     socket.auth("").await;

@@ -4,7 +4,7 @@ use rkv_tests::{Cluster, assert_contains, guest};
 use serde_json::Value;
 
 #[tokio::test]
-async fn each_mistake_is_named() {
+async fn common_request_mistakes_get_an_error_that_explains_the_cause() {
     let (_cluster, client) = Cluster::single(&[]).await;
     let detail = async |path: &str, body: Vec<u8>| {
         let problem: Value = client.post(path, body).await.parse();

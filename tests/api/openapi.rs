@@ -9,7 +9,7 @@ use crate::users::{log_in, secured};
 
 #[tokio::test]
 #[ignore = "needs schemathesis"]
-async fn schemathesis_finds_no_difference_from_the_description() {
+async fn schemathesis_finds_no_violation_of_the_openapi_document() {
     require_program("python3", "hack/setup.sh --guests");
     let cluster = Cluster::start(1).await;
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../hack/schemathesis.sh");

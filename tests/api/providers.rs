@@ -7,7 +7,7 @@ use crate::end_users::{call, me, start_with};
 use crate::users::log_in;
 
 #[tokio::test]
-async fn an_empty_list_withdraws_all_keys() {
+async fn an_empty_jwks_revokes_all_signing_keys_of_the_issuer() {
     let (cluster, issuer) = start_with(1, &[]).await;
     let (node, old) = (cluster.client(1), issuer.bearer(1, json!({})));
     me(&node, &old).await.expect(200);
@@ -20,7 +20,7 @@ async fn an_empty_list_withdraws_all_keys() {
 }
 
 #[tokio::test]
-async fn one_person_has_one_name_with_several_audiences_or_none() {
+async fn an_issuer_with_several_audiences_or_none_gives_each_user_one_stable_name() {
     let (mut cluster, issuer) = start_with(1, &[]).await;
     let node = cluster.client(1);
     let root = log_in(&node, "root").await;
@@ -65,7 +65,7 @@ async fn one_person_has_one_name_with_several_audiences_or_none() {
 }
 
 #[tokio::test]
-async fn the_web_view_of_an_app_can_be_an_origin() {
+async fn a_custom_scheme_origin_of_a_mobile_app_can_be_allowed() {
     let (cluster, _issuer) = start_with(1, &[]).await;
     let (node, app) = (cluster.client(1), "capacitor://localhost");
     let (root, path) = (log_in(&node, "root").await, "/machines/notes/origins");

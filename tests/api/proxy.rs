@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 #[tokio::test]
 #[ignore = "needs nginx"]
-async fn nginx_needs_nothing_but_proxy_pass() {
+async fn reads_writes_and_watches_work_behind_nginx_with_only_proxy_pass() {
     let nginx = require_program("nginx", "hack/setup.sh --nginx");
     let steady = SteadyCluster::start().await;
     let nodes = steady.cluster().ids().into_iter();

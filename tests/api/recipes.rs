@@ -87,7 +87,7 @@ fn turns(lines: &[String]) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn one_process_leads_after_the_other() {
+async fn the_leader_election_recipe_has_one_leader_at_a_time() {
     let steady = SteadyCluster::start().await;
     let lines = run("leader-election.md", 3, steady.roles()).await;
     assert_eq!((lines.len(), turns(&lines).len()), (9, 3), "{lines:#?}");
@@ -102,7 +102,7 @@ async fn one_process_leads_after_the_other() {
 
 /// A leader that is suspended for longer than its lease must stop leading when it resumes.
 #[tokio::test]
-async fn a_leader_that_was_suspended_stops() {
+async fn a_leader_suspended_past_its_lease_stops_leading_when_resumed() {
     let steady = SteadyCluster::start().await;
     let node = steady.leader();
     // Use a separate key, because another test runs the same script.
@@ -135,14 +135,14 @@ async fn a_leader_that_was_suspended_stops() {
 }
 
 #[tokio::test]
-async fn one_process_has_the_lock() {
+async fn the_lock_recipe_has_one_holder_at_a_time() {
     let steady = SteadyCluster::start().await;
     let lines = run("lock.md", 3, steady.roles()).await;
     assert_eq!((lines.len(), turns(&lines).len()), (6, 3), "{lines:#?}");
 }
 
 #[tokio::test]
-async fn a_new_configuration_is_noticed() {
+async fn the_configuration_recipe_reports_each_new_value() {
     let steady = SteadyCluster::start().await;
     let lines = run("configuration.md", 1, steady.roles()).await;
     let expected = ["log=info", "log=debug"].map(|value| format!("new configuration: {value}"));
@@ -150,7 +150,7 @@ async fn a_new_configuration_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_dead_instance_disappears() {
+async fn the_service_discovery_recipe_drops_a_dead_instance() {
     let steady = SteadyCluster::start().await;
     let lines = run("service-discovery.md", 1, steady.roles()).await;
     assert!(
@@ -164,7 +164,7 @@ async fn a_dead_instance_disappears() {
 }
 
 #[tokio::test]
-async fn each_number_is_given_out_once() {
+async fn the_counter_recipe_returns_unique_numbers_to_concurrent_clients() {
     let steady = SteadyCluster::start().await;
     let lines = run("counter.md", 3, steady.roles()).await;
     let numbers: BTreeSet<&String> = lines.iter().collect();
@@ -172,7 +172,7 @@ async fn each_number_is_given_out_once() {
 }
 
 #[tokio::test]
-async fn each_job_is_done_once() {
+async fn the_work_queue_recipe_processes_each_job_once() {
     let steady = SteadyCluster::start().await;
     let lines = run("work-queue.md", 3, steady.roles()).await;
     let jobs = lines.iter().filter_map(|line| line.split_once(": "));

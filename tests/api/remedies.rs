@@ -39,7 +39,7 @@ async fn a_refused_activation_has_the_same_remedy_on_the_leader_and_a_follower()
 }
 
 #[tokio::test]
-async fn a_refused_dry_run_and_a_refused_rollback_name_the_state_that_works() {
+async fn a_refused_dry_run_or_rollback_suggests_the_state_option_as_remedy() {
     let (_cluster, client) = Cluster::single(&[]).await;
     let dry_run = async |module: &str| -> Value {
         let path = format!("/fsm/modules/{module}/dry-run");
@@ -63,7 +63,7 @@ async fn a_refused_dry_run_and_a_refused_rollback_name_the_state_that_works() {
 }
 
 #[tokio::test]
-async fn adding_a_machine_names_the_parameter_or_route_that_helps() {
+async fn errors_when_adding_a_machine_include_the_matching_remedy() {
     let (_cluster, client) = Cluster::single(&[]).await;
     let answer = client.get("/machines/jobs").await;
     let reason = expect_remedy(&answer, 404, &["add_machine"]);
@@ -82,7 +82,7 @@ async fn adding_a_machine_names_the_parameter_or_route_that_helps() {
 }
 
 #[tokio::test]
-async fn a_full_store_can_be_emptied_or_given_a_higher_quota() {
+async fn a_quota_error_suggests_deleting_data_or_raising_the_quota() {
     let (_cluster, client) = Cluster::single(&[]).await;
     let store = client.active_module().await;
     let activate = format!("/fsm/activate?module={store}&quota_mb=1");
@@ -100,7 +100,7 @@ async fn a_full_store_can_be_emptied_or_given_a_higher_quota() {
 }
 
 #[tokio::test]
-async fn other_errors_have_no_remedy_and_the_field_is_documented() {
+async fn an_error_without_a_remedy_omits_the_field_and_openapi_describes_the_field() {
     let (_cluster, client) = Cluster::single(&[]).await;
     let conflict: Value = client.post("/fsm/rollback", "").await.expect(409).parse();
     assert_eq!(conflict.get("remedy"), None);

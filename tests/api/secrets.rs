@@ -16,7 +16,7 @@ async fn texts(node: &Client, headers: &[(&str, &str)], after: &Value) -> Answer
 }
 
 #[tokio::test]
-async fn two_clusters_with_the_same_history_draw_different_values() {
+async fn two_clusters_with_the_same_commands_generate_different_random_values() {
     let mut all = BTreeSet::new();
     for _ in 0..2 {
         let (cluster, _issuer) = start_with(1, &[]).await;
@@ -31,7 +31,7 @@ async fn two_clusters_with_the_same_history_draw_different_values() {
 }
 
 #[tokio::test]
-async fn a_cursor_hides_its_row_and_works_on_every_node_and_after_a_restart() {
+async fn an_encrypted_cursor_hides_its_row_key_and_works_on_every_node_and_after_a_restart() {
     let (mut cluster, issuer) = start_with(3, &[]).await;
     let node = cluster.client(1);
     for sub in ["ann", "bob"] {

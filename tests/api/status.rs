@@ -93,7 +93,7 @@ async fn cluster_stats_contain_every_node(steady: &SteadyCluster) {
 }
 
 #[tokio::test]
-async fn the_front_page_leads_to_paths_that_exist() {
+async fn every_path_listed_on_the_front_page_returns_200() {
     let cluster = rkv_tests::Cluster::start(1).await;
     let page = cluster.client(1).get("/").await.expect(200);
     let paths: Vec<&str> = page

@@ -101,7 +101,7 @@ async fn a_cluster_changes_over_to_tls_without_an_outage() {
 }
 
 #[tokio::test]
-async fn redirects_keep_tls() {
+async fn a_redirect_to_the_leader_uses_https() {
     let curl = require_program("curl", "hack/setup.sh");
     let (mut cluster, _folder, ca) = cluster(3).await;
     let follower = cluster.follower().await;

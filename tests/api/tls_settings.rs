@@ -10,7 +10,7 @@ use rkv_tests::{Ca, Cluster, NamedNodes, require_program, run_program};
 use serde_json::Value;
 
 #[tokio::test]
-async fn a_plain_address_serves_beside_one_that_demands_certificates() {
+async fn a_plain_http_address_works_alongside_one_that_requires_client_certificates() {
     let mut cluster = Cluster::empty(&["--tls-clients=certified"]);
     // The second node never starts, and lends its address.
     let (id, unused) = (cluster.prepare(), cluster.prepare());
@@ -43,7 +43,7 @@ fn openssl(folder: &Path, arguments: &str) -> Command {
 
 #[tokio::test]
 #[ignore = "needs openssl"]
-async fn a_client_needs_an_allowed_version_and_suite() {
+async fn a_handshake_succeeds_only_with_an_allowed_tls_version_and_cipher_suite() {
     let mut cluster = Cluster::empty(&[
         "--tls-self-signed",
         "--tls-max-version=TLS1.2",
@@ -69,7 +69,7 @@ async fn a_client_needs_an_allowed_version_and_suite() {
 /// kubeadm and cfssl write keys as PKCS #1 or SEC 1, and kubespray as PKCS #8.
 #[tokio::test]
 #[ignore = "needs openssl"]
-async fn the_certificates_of_deployment_tools_serve_clients_and_joins() {
+async fn openssl_certificates_in_common_formats_work_for_clients_and_joins() {
     const BOTH: &str = "extendedKeyUsage=serverAuth,clientAuth";
     for (new_key, usage) in [
         ("genrsa -traditional -out node.key 2048", BOTH),

@@ -84,7 +84,7 @@ pub(crate) async fn secured() -> Cluster {
 }
 
 #[tokio::test]
-async fn a_stranger_learns_nothing_and_changes_nothing() {
+async fn unauthorized_callers_are_refused_on_every_protected_route_and_change_nothing() {
     let cluster = secured().await;
     // A follower, unless there was an election.
     let node = cluster.client(3);
@@ -142,7 +142,7 @@ async fn a_stranger_learns_nothing_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_missed_the_switch_lets_nobody_in() {
+async fn a_follower_that_missed_the_enabling_of_auth_serves_no_anonymous_request() {
     let mut cluster = Cluster::start(3).await;
     let behind = cluster.follower().await;
     let node = cluster.leader_client().await;
@@ -264,7 +264,7 @@ async fn a_user_reads_and_writes_what_its_roles_permit() {
 }
 
 #[tokio::test]
-async fn an_invalid_change_and_a_token_that_must_not_exist_are_refused() {
+async fn invalid_user_or_role_changes_and_a_duplicate_token_with_if_none_match_are_refused() {
     let cluster = secured().await;
     let node = cluster.client(1);
     let root = log_in(&node, "root").await;
@@ -318,7 +318,7 @@ async fn a_node_joins_with_a_token() {
 }
 
 #[tokio::test]
-async fn a_watch_ends_with_the_right_to_read() {
+async fn a_watch_ends_when_its_read_permission_is_revoked() {
     let cluster = secured().await;
     let node = cluster.client(1);
     let (root, alice) = (log_in(&node, "root").await, log_in(&node, "alice").await);
@@ -339,7 +339,7 @@ async fn a_watch_ends_with_the_right_to_read() {
 /// The allocator must return the 19 MiB of a hash to the system, also on an idle node.
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn logins_leave_no_memory_behind() {
+async fn repeated_logins_do_not_leak_memory() {
     let cluster = secured().await;
     let (node, process) = (cluster.client(1), cluster.node(1));
     let before = process.resident_bytes();

@@ -46,7 +46,7 @@ fn no_module() -> Value {
 }
 
 #[tokio::test]
-async fn a_write_whose_response_is_gone_is_done() {
+async fn an_already_applied_write_succeeds_even_if_its_response_is_no_longer_stored() {
     let gone = json!({ "status": 409, "code": "already_applied", "outcome": "applied" });
     let answers = json!({ "/txn": gone, "/machines/main/apply": gone });
     for write in [
@@ -65,7 +65,7 @@ async fn a_write_whose_response_is_gone_is_done() {
 }
 
 #[tokio::test]
-async fn an_unfinished_upgrade_and_a_full_machine_are_shown() {
+async fn status_output_shows_an_unfinished_upgrade_and_a_machine_near_its_memory_limit() {
     let jobs = json!({
         "machine": "jobs", "since": 1, "module": "m", "name": "queue", "version": "1",
         "memory_bytes": 15 << 20, "memory_limit_bytes": 16 << 20, "warnings": ["full"],
@@ -90,7 +90,7 @@ async fn an_unfinished_upgrade_and_a_full_machine_are_shown() {
 }
 
 #[tokio::test]
-async fn advice_comes_from_the_remedy_or_else_from_the_node() {
+async fn the_error_hint_uses_a_known_remedy_and_falls_back_to_the_server_message() {
     let detail = "no. A higher fuel= gives it more time";
     let mut answers = json!({ "/machines/main": no_module(), "/machines/main/activate": { "status": 409, "code": "refused", "detail": detail } });
     let new = ["machine", "activate", "main", "m"];
@@ -108,7 +108,7 @@ async fn advice_comes_from_the_remedy_or_else_from_the_node() {
 }
 
 #[tokio::test]
-async fn findings_and_warnings_of_the_cluster_are_passed_on() {
+async fn ship_prints_the_dry_run_findings_and_warnings_of_the_server() {
     let replay = json!({
         "from": 1, "to": 2, "commands": 2, "differences": 0, "first": [], "old_ms": 0, "new_ms": 0,
         "failures": 0, "state_differs": true, "refusals_change_state": true,
@@ -135,7 +135,7 @@ async fn findings_and_warnings_of_the_cluster_are_passed_on() {
 }
 
 #[tokio::test]
-async fn an_upload_that_does_not_end_leaves_no_doubt_about_the_machine() {
+async fn a_timed_out_upload_reports_that_no_machine_was_changed() {
     let answers = json!({ "/machines/main": no_module(), "/fsm/modules": { "status": 504, "outcome": "unknown" } });
     let (_, told) = against(
         &answers,
@@ -152,7 +152,7 @@ async fn an_upload_that_does_not_end_leaves_no_doubt_about_the_machine() {
 }
 
 #[tokio::test]
-async fn the_history_tells_a_hidden_user_from_none() {
+async fn machine_history_distinguishes_a_hidden_user_from_no_user() {
     let first = json!({ "module": "m", "since": 1, "name": "kv", "version": "1", "schema": 1, "reads_schemas": [1] });
     let mut second = first.clone();
     second["user_hidden"] = true.into();

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn keys_are_listed_found_and_traced() {
+async fn ls_find_history_and_whoami_print_the_expected_output() {
     let cluster = Cluster::start(1).await;
     for (key, value) in [
         ("app/db/host", "db.internal"),
@@ -42,7 +42,7 @@ async fn keys_are_listed_found_and_traced() {
 }
 
 #[tokio::test]
-async fn a_copy_keeps_leases_skips_what_exists_and_can_be_repeated() {
+async fn cp_keeps_leases_skips_existing_keys_and_is_idempotent() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let folder = TempDir::new().expect("a folder");

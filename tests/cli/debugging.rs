@@ -9,7 +9,7 @@ use crate::rules::script;
 const GUIDE: &str = include_str!("../../docs/services/debugging.md");
 
 #[tokio::test]
-async fn the_guide_leads_from_an_error_to_repaired_data() {
+async fn the_commands_of_the_debugging_guide_print_the_documented_output() {
     let cluster = Cluster::start(1).await;
     cluster.write_file("tabs.ts", documents::code(GUIDE, "ts\n"));
     let first = section(GUIDE, "The error").replace("index 85", "index ...");
@@ -28,7 +28,7 @@ async fn the_guide_leads_from_an_error_to_repaired_data() {
 }
 
 #[tokio::test]
-async fn every_node_replays_a_failure_alike_after_later_writes_and_a_restart_of_another_node() {
+async fn replaying_a_failure_gives_the_same_output_on_every_node_and_after_writes_or_a_restart() {
     let mut cluster = Cluster::start(3).await;
     cluster.client(1).add_guest("rows", "rkv-rows-stored").await;
     let index = script(
@@ -61,7 +61,7 @@ async fn every_node_replays_a_failure_alike_after_later_writes_and_a_restart_of_
 }
 
 #[tokio::test]
-async fn only_root_sees_inputs_and_keys() {
+async fn only_root_can_see_the_inputs_and_keys_of_failed_calls() {
     let cluster = Cluster::start(1).await;
     cluster.write_file("wild.ts", rules::WILD);
     let told = script(
@@ -141,7 +141,7 @@ async fn raw_pairs_are_exported_imported_and_repaired() {
 }
 
 #[tokio::test]
-async fn an_interrupted_import_holds_the_machine_until_somebody_decides() {
+async fn an_interrupted_import_blocks_calls_to_the_machine_until_machine_retry() {
     let mut cluster = Cluster::start(1).await;
     cluster.client(1).add_guest("rows", "rkv-rows-stored").await;
     let part = r#"{"pairs":[{"key":"half","value":"1"}],"hold":true}"#;
@@ -198,7 +198,7 @@ async fn top_names_the_client_that_floods_a_prefix_and_du_counts_its_keys() {
 }
 
 #[tokio::test]
-async fn a_file_of_calls_tests_a_memory_machine_and_a_rule() {
+async fn module_test_runs_calls_files_against_a_memory_machine_and_a_rule() {
     let folder = TempDir::new().expect("a folder");
     fs::write(folder.path().join("faulty.wasm"), guest("rkv-faulty")).expect("writes");
     fs::write(folder.path().join("wild.ts"), rules::WILD).expect("writes");
@@ -221,7 +221,7 @@ async fn a_file_of_calls_tests_a_memory_machine_and_a_rule() {
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
-async fn the_templates_pass_their_tests_and_are_shipped_only_once() {
+async fn the_templates_pass_their_tests_and_shipping_a_rebuild_adds_no_version() {
     let cluster = Cluster::start(1).await;
     let tools = rkvd().parent().expect("a folder").join("../guests/tools");
     for language in ["go", "python", "js"] {

@@ -73,7 +73,7 @@ async fn each_line_of_the_readme_works_in_a_new_shell() {
 
 #[tokio::test]
 #[ignore = "needs a minute to compile"]
-async fn the_tour_continues_from_the_readme() {
+async fn the_tour_commands_work_after_the_readme_commands() {
     let readme = README.replace("$(./hack/rkv ", "$(target/debug/rkv ");
     follow(&[&readme, include_str!("../../docs/start/tour.md")], 20).await;
 }
@@ -129,7 +129,7 @@ pub(crate) fn assert_shown(commands: &[(&str, String)], printed: &str) {
 
 /// They are also the documentation of the library.
 #[tokio::test]
-async fn the_examples_of_the_library_run() {
+async fn the_client_library_examples_run_and_print_the_expected_output() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let folder = TempDir::new().expect("a folder");
@@ -160,7 +160,7 @@ async fn the_examples_of_the_library_run() {
 }
 
 #[test]
-fn the_manual_shows_the_whole_example_of_seats() {
+fn the_readme_and_the_manual_contain_the_current_source_of_the_seats_example() {
     let script = include_str!("../../fsm-guest/examples/seats/seats.ts");
     let example = include_str!("../../fsm-guest/examples/seats/src/lib.rs");
     assert!(script.lines().count() <= 40 && example.lines().count() <= 40);
@@ -191,7 +191,7 @@ async fn follow_tutorial(page: &str, folder: &std::path::Path) {
 
 #[tokio::test]
 #[ignore = "needs a minute to compile"]
-async fn the_tutorial_goes_from_an_empty_folder_to_a_second_version_and_back() {
+async fn the_typescript_tutorial_works_from_an_empty_folder_to_an_upgrade_and_rollback() {
     let folder = TempDir::new().expect("a folder");
     run_program(shell(&[], "rkv module new --ts todo", folder.path())).await;
     follow_tutorial(
@@ -203,7 +203,7 @@ async fn the_tutorial_goes_from_an_empty_folder_to_a_second_version_and_back() {
 
 #[tokio::test]
 #[ignore = "needs a minute to compile"]
-async fn so_does_the_tutorial_for_rust() {
+async fn the_rust_tutorial_works_and_its_project_passes_its_test() {
     let place = place_with_build_cache("todo");
     let new = "rkv module new todo && ln -s ../target todo/target";
     run_program(shell(&[], new, &place)).await;

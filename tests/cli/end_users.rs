@@ -82,7 +82,7 @@ async fn likely_mistakes_with_issuers_get_warnings() {
 }
 
 #[tokio::test]
-async fn a_backend_with_the_right_acts_for_end_users() {
+async fn a_backend_with_the_act_permission_can_impersonate_end_users() {
     let cluster = start().await;
     let root = async |line: &str, code: i32| rkv(&cluster, "root", line, code).await;
     let shop = async |line: &str, code: i32| rkv(&cluster, "shop", line, code).await.0;
@@ -108,7 +108,7 @@ async fn a_backend_with_the_right_acts_for_end_users() {
 }
 
 #[tokio::test]
-async fn open_functions_and_the_data_of_a_refusal_are_shown() {
+async fn the_cli_shows_which_functions_end_users_may_call_and_the_data_of_an_error() {
     let cluster = start().await;
     let root = async |line: &str, code: i32| rkv(&cluster, "root", line, code).await;
     let (text, _) = root("machine describe notes", 0).await;
@@ -141,7 +141,7 @@ async fn open_functions_and_the_data_of_a_refusal_are_shown() {
 
 #[tokio::test]
 #[ignore = "needs a minute to compile"]
-async fn dev_opens_a_service_once_it_has_allow() {
+async fn module_dev_enables_end_user_auth_once_a_function_declares_allow() {
     let folder = TempDir::new().expect("a folder");
     let save = |name: &str, allow: &str| {
         let source = format!(

@@ -9,7 +9,7 @@ fn kept_id(told: &str) -> &str {
 }
 
 #[tokio::test]
-async fn a_removed_service_comes_back_with_its_rows_timers_and_origins() {
+async fn restoring_a_removed_service_recovers_its_rows_timers_and_origins() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let seats = component(&cluster, "rkv-example-seats");
@@ -70,7 +70,7 @@ async fn a_removed_service_comes_back_with_its_rows_timers_and_origins() {
 }
 
 #[tokio::test]
-async fn the_keys_from_before_a_reset_outlast_further_switches_until_they_are_deleted() {
+async fn the_state_kept_at_a_reset_stays_restorable_after_further_resets() {
     let cluster = Cluster::start(1).await;
     for key in ["app/a", "other"] {
         said(&cluster, &["put", key, "1"], 0).await;

@@ -86,7 +86,7 @@ async fn lines_are_applied_once_and_in_order_through_the_loss_of_the_leader() {
 }
 
 #[tokio::test]
-async fn concurrent_calls_on_keys_give_the_results_of_single_calls() {
+async fn automatically_batched_key_calls_give_the_same_results_as_unbatched_calls() {
     let cluster = Cluster::start(1).await;
     let together = Client::connect(&addresses(&cluster)[0].to_string()).expect("an address");
     let long = "k".repeat(5_000);

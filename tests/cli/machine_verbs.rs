@@ -153,7 +153,7 @@ async fn ship_removes_the_module_if_it_cannot_take_over_the_state() {
 }
 
 #[tokio::test]
-async fn options_of_the_check_apply_to_add_and_ship() {
+async fn module_check_options_apply_to_both_add_and_ship() {
     let cluster = Cluster::start(1).await;
     let file = component(&cluster, "rkv-faulty");
     let entries = &cluster.write_file("entries", "break-restore\n");
@@ -179,7 +179,7 @@ async fn options_of_the_check_apply_to_add_and_ship() {
 }
 
 #[tokio::test]
-async fn a_refused_machine_leaves_nothing_behind() {
+async fn a_refused_add_or_ship_leaves_no_machine_and_no_new_module() {
     let cluster = Cluster::start(1).await;
     let file = component(&cluster, "rkv-faulty");
     // Only stored machines have a quota.

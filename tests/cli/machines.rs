@@ -22,7 +22,7 @@ async fn machines(nodes: &[SocketAddr]) -> Vec<Value> {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_state_machine_comes_and_goes_beside_the_keys() {
+async fn adding_and_removing_a_state_machine_does_not_affect_the_key_value_store() {
     let cluster = Cluster::start(3).await;
     let nodes = addresses(&cluster);
     let queue = component(&cluster, "rkv-example-queue");
@@ -69,7 +69,7 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_module_is_shipped_to_one_state_machine() {
+async fn ship_and_rollback_affect_only_the_named_state_machine() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let queue = component(&cluster, "rkv-example-queue");
@@ -113,7 +113,7 @@ async fn a_module_is_shipped_to_one_state_machine() {
 }
 
 #[tokio::test]
-async fn events_and_workers_belong_to_one_state_machine() {
+async fn machine_events_and_the_worker_example_work_on_a_named_state_machine() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let queue = component(&cluster, "rkv-example-queue");
@@ -140,7 +140,7 @@ async fn events_and_workers_belong_to_one_state_machine() {
 }
 
 #[tokio::test]
-async fn what_a_command_cannot_use_is_refused() {
+async fn invalid_subcommands_flags_and_machine_names_are_refused() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     for wrong in [
@@ -169,7 +169,7 @@ async fn what_a_command_cannot_use_is_refused() {
 }
 
 #[tokio::test]
-async fn a_role_may_call_one_state_machine() {
+async fn a_call_permission_for_one_state_machine_does_not_cover_others() {
     let cluster = Cluster::start(1).await;
     let queue = component(&cluster, "rkv-example-queue");
     for machine in ["jobs", "others"] {
@@ -213,7 +213,7 @@ async fn a_role_may_call_one_state_machine() {
 }
 
 #[tokio::test]
-async fn a_core_module_that_is_cut_off_is_refused_by_its_name() {
+async fn a_truncated_core_module_is_refused_with_its_file_name_in_the_error() {
     let cluster = Cluster::start(1).await;
     let file = &cluster.write_file("half.wasm", b"\0asm\x01\0\0\0\x01\x7f");
     let nodes = addresses(&cluster);

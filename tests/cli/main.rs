@@ -114,7 +114,7 @@ fn shell(nodes: &[SocketAddr], script: &str, folder: &Path) -> Command {
 }
 
 #[tokio::test]
-async fn keys_and_values_are_bytes() {
+async fn binary_values_and_keys_with_special_characters_round_trip() {
     let cluster = Cluster::start(1).await;
     let value = b"\xff\0 line\nbreak";
     for key in ["a", "a/b c", "ü\n", "-dash", "%2F?&#"] {
@@ -134,7 +134,7 @@ async fn keys_and_values_are_bytes() {
 }
 
 #[tokio::test]
-async fn conditions_and_counters_have_their_own_codes() {
+async fn failed_conditions_counter_overflow_and_usage_errors_have_distinct_exit_codes() {
     let cluster = Cluster::start(1).await;
     let revision = said(&cluster, "put a 1 --if-absent", 0).await;
     said(&cluster, "put a 2 --if-absent", 4).await;
@@ -152,7 +152,7 @@ async fn conditions_and_counters_have_their_own_codes() {
 }
 
 #[tokio::test]
-async fn keys_move_as_lines_and_are_deleted_by_prefix() {
+async fn exported_keys_can_be_imported_again_after_a_prefix_delete() {
     let cluster = Cluster::start(1).await;
     run(&cluster, "put from/a", b"\xff").await;
     said(&cluster, "put from/b 2", 0).await;
@@ -175,7 +175,7 @@ async fn keys_move_as_lines_and_are_deleted_by_prefix() {
 
 /// Requests and watches fail over to the next node.
 #[tokio::test]
-async fn the_loss_of_the_leader_is_not_noticed() {
+async fn put_and_watch_keep_working_after_the_leader_is_killed() {
     let mut cluster = Cluster::start(3).await;
     let nodes = addresses(&cluster);
     let folder = TempDir::new().expect("a folder");
@@ -222,7 +222,7 @@ async fn one_program_at_a_time_holds_a_lock() {
 }
 
 #[tokio::test]
-async fn a_state_machine_is_shipped_and_taken_back() {
+async fn a_state_machine_is_shipped_and_rolled_back_with_the_previous_state() {
     let mut cluster = Cluster::start(3).await;
     said(&cluster, "put kept 1", 0).await;
     let file = &component(&cluster, "rkv-example-ledger");
@@ -242,7 +242,7 @@ async fn a_state_machine_is_shipped_and_taken_back() {
 
 #[tokio::test]
 #[ignore = "needs a minute to compile"]
-async fn a_new_folder_is_built_and_shipped() {
+async fn a_project_from_module_new_can_be_built_shipped_and_upgraded() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let place = place_with_build_cache("errands");
@@ -356,7 +356,7 @@ async fn slips_are_found_with_the_log(nodes: &[SocketAddr], folder: &str, first:
 }
 
 #[tokio::test]
-async fn a_backup_is_complete() {
+async fn backup_writes_a_file_and_get_fails_on_an_unreachable_node() {
     let cluster = Cluster::start(1).await;
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("backup.rkv");

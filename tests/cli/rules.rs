@@ -26,7 +26,7 @@ async fn refusal(node: &Client, key: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_rule_holds_for_each_kind_of_write() {
+async fn a_rule_is_enforced_for_every_kind_of_write() {
     let cluster = Cluster::start(1).await;
     let node = cluster.client(1);
     let lease = node.post("/leases?ttl=600&id=7", "").await.json::<Value>()["id"].take();
@@ -135,7 +135,7 @@ async fn an_invalid_rule_is_refused_with_its_cause_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_schema_warns_first_and_lists_the_keys_that_it_would_refuse() {
+async fn a_json_schema_rule_in_warn_mode_accepts_writes_and_lists_violations() {
     let cluster = Cluster::start(1).await;
     cluster.write_file(
         "schema.json",
@@ -198,7 +198,7 @@ async fn each_team_changes_only_its_own_rules_and_reads_only_its_own_keys() {
 }
 
 #[tokio::test]
-async fn a_quota_is_exact_after_kills_a_join_a_new_store_and_a_restore() {
+async fn a_quota_count_stays_exact_after_crashes_a_join_a_store_upgrade_and_a_restore() {
     let mut cluster =
         Cluster::start_with(3, &["--snapshot-entries", "20", "--keep-entries", "0"]).await;
     let next = component(&cluster, "next-store");

@@ -14,7 +14,7 @@ async fn secure() -> (Cluster, String) {
 }
 
 #[tokio::test]
-async fn only_the_owner_may_read_a_secret() {
+async fn files_with_secrets_are_written_with_mode_0600_under_any_umask() {
     let (cluster, node) = secure().await;
     let files = cluster.data_dir(1).join("client");
     for umask in ["000", "277"] {
@@ -52,7 +52,7 @@ async fn only_the_owner_may_read_a_secret() {
 }
 
 #[tokio::test]
-async fn a_context_and_the_shell_keep_their_flags() {
+async fn a_context_and_the_interactive_shell_remember_their_tls_and_user_flags() {
     let (cluster, node) = secure().await;
     let folder = TempDir::new().expect("a folder");
     let root = ROOT_FILES.join(" ");

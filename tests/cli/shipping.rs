@@ -34,7 +34,7 @@ async fn switched_back(nodes: &[SocketAddr], [name, file]: [&str; 2], call: &[&s
 }
 
 #[tokio::test]
-async fn a_sound_wrapper_ships_without_a_warning_on_a_new_cluster() {
+async fn a_correct_store_wrapper_ships_without_a_warning_on_a_new_cluster() {
     let cluster = Cluster::start(1).await;
     let file = component(&cluster, "rkv-quota");
     let ship = ["machine", "ship", "main", &file, "--", "--count", "10"];
@@ -52,7 +52,7 @@ async fn a_sound_wrapper_ships_without_a_warning_on_a_new_cluster() {
 }
 
 #[tokio::test]
-async fn a_wrapper_without_timers_stops_the_check_and_the_dry_run() {
+async fn a_store_wrapper_that_never_expires_leases_fails_the_check_and_the_dry_run() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let file = component(&cluster, "rkv-slips");
@@ -68,7 +68,7 @@ async fn a_wrapper_without_timers_stops_the_check_and_the_dry_run() {
 }
 
 #[tokio::test]
-async fn a_version_that_always_throws_is_refused_without_rkvd() {
+async fn a_version_that_always_throws_is_refused_even_if_rkvd_is_not_installed() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let (folder, alone) = (cluster.folder(), cluster.folder().join("rkv"));
@@ -117,7 +117,7 @@ async fn a_version_that_always_throws_is_refused_without_rkvd() {
 }
 
 #[tokio::test]
-async fn the_guard_sees_the_reads_and_the_timers_of_a_store() {
+async fn a_shipped_store_is_rolled_back_automatically_if_its_reads_or_timers_trap() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let file = component(&cluster, "rkv-slips");
@@ -134,7 +134,7 @@ async fn the_guard_sees_the_reads_and_the_timers_of_a_store() {
 }
 
 #[tokio::test]
-async fn the_guard_sees_the_queries_of_a_memory_machine() {
+async fn a_shipped_memory_machine_is_rolled_back_automatically_if_its_queries_trap() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let old = component(&cluster, "rkv-faulty");

@@ -11,7 +11,7 @@ async fn script(cluster: &Cluster, text: &str, code: i32) -> (String, String) {
 }
 
 #[tokio::test]
-async fn empty_or_cut_input_changes_nothing_and_whole_input_can_be_repeated() {
+async fn empty_or_truncated_input_changes_nothing_and_complete_input_is_idempotent() {
     let (cluster, client) = Cluster::single(&[]).await;
     client.add_guest("seats", "rkv-example-seats").await;
     let prepare = r#"
@@ -78,7 +78,7 @@ async fn empty_or_cut_input_changes_nothing_and_whole_input_can_be_repeated() {
 }
 
 #[tokio::test]
-async fn a_backup_replaces_only_an_earlier_one_of_its_cluster() {
+async fn backup_overwrites_only_a_backup_of_the_same_cluster_unless_forced() {
     let (cluster, empty) = tokio::join!(Cluster::start(1), Cluster::start(1));
     let twice = "ln -s real.rkv link.rkv; rkv backup link.rkv; rkv put a 1; rkv backup link.rkv; test -L link.rkv";
     script(&cluster, twice, 0).await;
@@ -98,7 +98,7 @@ async fn a_backup_replaces_only_an_earlier_one_of_its_cluster() {
 }
 
 #[tokio::test]
-async fn a_rotation_keeps_a_backup_of_a_later_state() {
+async fn backup_rotation_does_not_delete_a_backup_with_a_newer_state() {
     let mut cluster = Cluster::start(1).await;
     cluster.node_mut(1).stop().await;
     script(&cluster, "cp -a node-1 copy; mkdir backups", 0).await;
@@ -120,7 +120,7 @@ async fn a_rotation_keeps_a_backup_of_a_later_state() {
 }
 
 #[tokio::test]
-async fn a_token_ends_with_the_token_that_has_created_it() {
+async fn derived_tokens_inherit_an_expiry_and_are_revoked_with_their_parent() {
     let cluster = Cluster::start(1).await;
     let prepare = r"
         printf '\xef\xbb\xbfsecret\r\n' | rkv user add root --role root
@@ -139,7 +139,7 @@ async fn a_token_ends_with_the_token_that_has_created_it() {
 }
 
 #[tokio::test]
-async fn a_job_from_cron_runs_on_one_host() {
+async fn a_lock_with_at_least_stays_held_after_the_job_ends_so_a_second_run_exits_with_75() {
     let cluster = Cluster::start(1).await;
     let first = command(
         &cluster,
@@ -165,7 +165,7 @@ async fn a_job_from_cron_runs_on_one_host() {
 }
 
 #[tokio::test]
-async fn a_watch_reports_the_deletes_that_a_compaction_has_hidden() {
+async fn a_reconnected_watch_reports_deletes_that_were_compacted_in_the_meantime() {
     let cluster = Cluster::start(1).await;
     let (nodes, client) = (addresses(&cluster), cluster.client(1));
     client.put("a1", "x").await;

@@ -33,7 +33,7 @@ async fn declined(nodes: &[SocketAddr], arguments: &[&str], question: &str) {
 }
 
 #[tokio::test]
-async fn a_person_is_asked_before_data_is_at_stake() {
+async fn risky_commands_ask_for_confirmation_on_a_terminal() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let old = component(&cluster, "rkv-faulty");
@@ -71,7 +71,7 @@ async fn a_person_is_asked_before_data_is_at_stake() {
 }
 
 #[tokio::test]
-async fn a_person_is_asked_about_a_plan_that_deletes_rows() {
+async fn shipping_a_module_that_deletes_rows_asks_for_confirmation() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let seats = component(&cluster, "rkv-example-seats");
@@ -122,7 +122,7 @@ async fn a_repeated_rollback_changes_nothing() {
 }
 
 #[tokio::test]
-async fn an_upgrade_of_the_store_removes_own_rules_only_by_force() {
+async fn a_store_upgrade_that_would_drop_custom_rules_requires_force() {
     let cluster = Cluster::start(1).await;
     let upgrade = ["upgrade", "store", "--yes"];
     assert_contains!(warned(&cluster, &upgrade, 0).await, "active already");
@@ -144,7 +144,7 @@ async fn an_upgrade_of_the_store_removes_own_rules_only_by_force() {
 }
 
 #[tokio::test]
-async fn an_activation_takes_limits_and_a_short_id() {
+async fn activate_accepts_resource_limits_and_an_abbreviated_module_id() {
     let cluster = Cluster::start(1).await;
     let ledger = component(&cluster, "rkv-example-ledger");
     let id = said(&cluster, &["module", "upload", &ledger], 0).await;
@@ -181,7 +181,7 @@ async fn an_activation_takes_limits_and_a_short_id() {
 }
 
 #[tokio::test]
-async fn a_refused_rollback_names_the_previous_state() {
+async fn a_refused_rollback_suggests_the_previous_flag() {
     let cluster = Cluster::start(1).await;
     let ledger = component(&cluster, "rkv-example-ledger");
     let line = format!("machine ship main --unchecked {ledger} --reset");

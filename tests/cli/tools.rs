@@ -8,7 +8,7 @@ use tokio::net::TcpListener;
 use super::*;
 
 #[tokio::test]
-async fn a_context_names_a_cluster() {
+async fn a_saved_context_supplies_the_endpoints_until_removed() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster)[0].to_string();
     let home = TempDir::new().expect("a folder");
@@ -38,7 +38,7 @@ async fn a_context_names_a_cluster() {
 }
 
 #[tokio::test]
-async fn keys_end_with_their_lease() {
+async fn ending_a_lease_deletes_its_keys() {
     let cluster = Cluster::start(1).await;
     let id = said(&cluster, "lease new 1h", 0).await;
     let id = id.trim();
@@ -53,7 +53,7 @@ async fn keys_end_with_their_lease() {
 }
 
 #[tokio::test]
-async fn another_cluster_is_copied() {
+async fn import_from_copies_all_keys_of_another_cluster() {
     let old = Cluster::start(1).await;
     let client = old.client(1);
     let new = Cluster::start(1).await;
@@ -76,7 +76,7 @@ async fn another_cluster_is_copied() {
 
 /// The first release listed all keys at once and unordered, and ignored the parameters of the request.
 #[tokio::test]
-async fn a_program_without_pages_is_copied() {
+async fn import_from_copies_the_keys_of_a_server_without_pagination() {
     let new = Cluster::start(1).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let from = listener.local_addr().expect("an address").to_string();
@@ -108,7 +108,7 @@ async fn a_program_without_pages_is_copied() {
 }
 
 #[tokio::test]
-async fn figures_are_shown() {
+async fn bench_and_top_print_statistics_and_bench_deletes_its_keys() {
     let cluster = Cluster::start(1).await;
     for kind in [
         &["bench", "--time", "200ms"][..],
@@ -124,7 +124,7 @@ async fn figures_are_shown() {
 
 /// `script` gives it a terminal.
 #[tokio::test]
-async fn alone_on_a_terminal_it_is_a_shell() {
+async fn rkv_without_arguments_starts_an_interactive_shell_only_on_a_terminal() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let home = TempDir::new().expect("a folder");
@@ -160,7 +160,7 @@ async fn alone_on_a_terminal_it_is_a_shell() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_saved_state_machine_is_taken_anew() {
+async fn module_dev_reloads_the_module_when_its_file_changes() {
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("machine.wasm");
     fs::write(&file, guest("rkv-example-ledger")).expect("writes");
@@ -193,7 +193,7 @@ async fn a_saved_state_machine_is_taken_anew() {
 
 /// The log includes the text of a panic, which the response to the command omits.
 #[tokio::test]
-async fn a_module_has_a_log() {
+async fn machine_logs_shows_the_panic_message_of_a_module() {
     let cluster = Cluster::start(1).await;
     let file = &component(&cluster, "rkv-faulty");
     let line = format!("module check {file} -- --count 10");
@@ -213,7 +213,7 @@ async fn a_module_has_a_log() {
 
 /// Regression: only the shell was terminated, and its child kept running without the lock.
 #[tokio::test]
-async fn all_that_a_program_has_started_ends_with_the_lock() {
+async fn stopping_rkv_lock_terminates_all_child_processes_and_releases_the_lock() {
     let cluster = Cluster::start(1).await;
     let folder = TempDir::new().expect("a folder");
     let script = "echo begins; sleep 1000; echo goes on";

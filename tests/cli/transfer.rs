@@ -29,7 +29,7 @@ async fn time_left(nodes: &[SocketAddr], key: &str) -> u64 {
 
 /// Regression: a lock that was taken during the export never expired after the import.
 #[tokio::test]
-async fn a_key_with_a_lease_keeps_its_time_or_is_skipped() {
+async fn import_keeps_the_remaining_ttl_of_a_leased_key_or_skips_the_key_if_unknown() {
     let (old, new) = tokio::join!(Cluster::start(1), Cluster::start(1));
     let (old, new) = (addresses(&old), addresses(&new));
     said(&old, "put kept 1", 0).await;
@@ -56,7 +56,7 @@ async fn a_key_with_a_lease_keeps_its_time_or_is_skipped() {
 }
 
 #[tokio::test]
-async fn nothing_is_written_if_a_line_cannot_be() {
+async fn import_writes_nothing_if_any_line_is_invalid_or_forbidden() {
     let cluster = Cluster::start_with(1, &["--max-value-bytes", "1000"]).await;
     let nodes = addresses(&cluster);
     for arguments in [
@@ -83,7 +83,7 @@ async fn nothing_is_written_if_a_line_cannot_be() {
 }
 
 #[tokio::test]
-async fn what_an_import_leaves_out_is_said() {
+async fn import_warns_about_duplicate_keys_and_dropped_consul_flags() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let consul = r#"[{"key":"a","flags":0,"value":"MQ=="},
@@ -97,7 +97,7 @@ async fn what_an_import_leaves_out_is_said() {
 }
 
 #[tokio::test]
-async fn a_secure_cluster_is_copied_with_all_its_bytes_and_leases() {
+async fn import_from_a_tls_cluster_preserves_binary_data_and_leases() {
     let (mut old, new) = (Cluster::empty(&[]), Cluster::start(1).await);
     old.found_secure().await;
     let from = format!("https://{}", addresses(&old)[0]);

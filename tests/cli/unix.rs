@@ -37,7 +37,7 @@ async fn a_closed_pipe_ends_the_program_without_a_message() {
 }
 
 #[tokio::test]
-async fn pipes_take_the_place_of_files() {
+async fn commands_accept_pipes_in_place_of_files() {
     let cluster = Cluster::start(1).await;
     let folder = TempDir::new().expect("a folder");
     fs::write(folder.path().join("module"), guest("rkv-example-ledger")).expect("writes");
@@ -57,7 +57,7 @@ async fn pipes_take_the_place_of_files() {
 }
 
 #[tokio::test]
-async fn an_empty_variable_is_not_set() {
+async fn an_empty_environment_variable_is_treated_as_unset() {
     let cluster = Cluster::start(1).await;
     let mut put = command(&cluster, "put a 1");
     for name in ["RKV_CACERT", "RKV_CERT", "RKV_KEY", "RKV_USER", "RKV_TOKEN"] {
@@ -69,7 +69,7 @@ async fn an_empty_variable_is_not_set() {
 }
 
 #[test]
-fn ctrl_c_at_a_password_leaves_the_terminal_as_it_was() {
+fn ctrl_c_at_the_password_prompt_restores_the_terminal_settings() {
     let folder = TempDir::new().expect("a folder");
     let line = "trap : INT; stty -g; rkv login ann; echo; stty -g";
     let script = format!("SHELL=/bin/sh script --quiet --command '{line}' /dev/null");
@@ -95,7 +95,7 @@ fn ctrl_c_at_a_password_leaves_the_terminal_as_it_was() {
 /// Regression: the node of `dev` kept running, and its folder was never removed.
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn the_node_of_an_author_ends_with_the_terminal() {
+async fn module_dev_exits_and_removes_its_temporary_files_on_sighup() {
     let folder = TempDir::new().expect("a folder");
     fs::write(folder.path().join("module"), guest("rkv-example-ledger")).expect("writes");
     // The tests themselves may run under `nohup`.

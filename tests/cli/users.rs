@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_password_does_not_become_part_of_a_name() {
+async fn user_add_splits_name_and_password_at_the_first_colon_unless_told_otherwise() {
     let cluster = Cluster::start(1).await;
     let add = async |arguments: &[&str], input: &str, code| {
         let arguments = [&["user", "add"], arguments].concat();
@@ -25,7 +25,7 @@ async fn a_password_does_not_become_part_of_a_name() {
 }
 
 #[tokio::test]
-async fn reading_and_writing_are_granted_and_revoked_one_by_one() {
+async fn read_and_write_permissions_are_granted_and_revoked_independently() {
     let cluster = Cluster::start(1).await;
     said(&cluster, "role add r", 0).await;
     // The end of the last range is not UTF-8.

@@ -107,7 +107,7 @@ async fn restart_all(cluster: &mut Cluster, while_off: impl FnOnce()) {
 
 #[tokio::test]
 #[ignore = "needs libfaketime"]
-async fn a_cluster_needs_no_attention_for_years() {
+async fn root_can_still_connect_after_the_clock_advances_by_years() {
     let clock = Clock::new(0);
     let mut cluster = clock.found().await;
     clock
@@ -153,7 +153,7 @@ async fn a_cluster_needs_no_attention_for_years() {
 
 #[tokio::test]
 #[ignore = "needs libfaketime"]
-async fn a_wrong_clock_at_the_founding_does_no_lasting_harm() {
+async fn root_can_connect_after_a_wrong_clock_at_cluster_creation_is_corrected() {
     for (years, restarts) in [(-55, false), (40, true)] {
         let clock = Clock::new(years * 365 * DAY);
         let mut cluster = clock.found().await;
@@ -168,7 +168,7 @@ async fn a_wrong_clock_at_the_founding_does_no_lasting_harm() {
 
 #[tokio::test]
 #[ignore = "needs libfaketime"]
-async fn a_login_lasts_while_it_is_used() {
+async fn a_login_token_is_extended_by_use_and_expires_when_idle() {
     let clock = Clock::new(0);
     let cluster = clock.found().await;
     let login = "RKV_PASSWORD=$(cat \"${RKV_CERT%.crt}.password\") rkv login root";
@@ -210,7 +210,7 @@ async fn a_login_lasts_while_it_is_used() {
 
 #[tokio::test]
 #[ignore = "needs libfaketime"]
-async fn one_clock_that_is_ahead_deletes_no_token() {
+async fn a_node_whose_clock_is_ahead_does_not_delete_valid_tokens() {
     let (clock, wrong) = (Clock::new(0), Clock::new(0));
     let mut cluster = clock.found().await;
     let add = "rkv token add root deploy --ttl 1h";

@@ -43,7 +43,7 @@ async fn is_accepted(nodes: &NamedNodes, position: u64) {
 
 /// The founder used to acknowledge writes while it was the only voter.
 #[tokio::test]
-async fn the_first_write_survives_the_loss_of_the_founder() {
+async fn the_first_write_survives_the_loss_of_the_bootstrap_node() {
     let mut nodes = NamedNodes::new(3, &[]);
     (1..=3).for_each(|position| nodes.start_node(position));
     is_accepted(&nodes, 1).await;
@@ -60,7 +60,7 @@ async fn the_first_write_survives_the_loss_of_the_founder() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn the_wait_outlasts_a_restart_and_an_election_and_ends_with_the_last_vote() {
+async fn writes_are_refused_until_all_initial_members_join_even_after_a_restart_or_election() {
     let mut nodes = without_the_third().await;
     is_refused(&nodes, 2, "It waits for n3:").await;
     nodes.node(1).kill9();
@@ -80,7 +80,7 @@ async fn the_wait_outlasts_a_restart_and_an_election_and_ends_with_the_last_vote
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_shorter_list_ends_the_wait_for_good() {
+async fn removing_the_missing_node_from_the_initial_member_list_unblocks_writes_permanently() {
     let mut nodes = without_the_third().await;
     is_refused(&nodes, 1, "It waits for n3:").await;
     for position in 1..=2 {
@@ -100,7 +100,7 @@ async fn a_shorter_list_ends_the_wait_for_good() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_cluster_of_one_grows_without_a_wait_but_a_restored_node_waits() {
+async fn a_growing_single_node_accepts_writes_but_a_restored_node_waits_for_listed_members() {
     let mut nodes = NamedNodes::new(1, FLAGS);
     nodes.start_node(1);
     is_accepted(&nodes, 1).await;

@@ -61,7 +61,7 @@ async fn invitations_can_be_asked_for_while_the_first_node_starts() {
 }
 
 #[tokio::test]
-async fn neither_a_wrong_id_nor_a_lost_answer_uses_an_invitation_up() {
+async fn an_invitation_survives_a_claim_with_a_taken_id_and_the_same_node_can_claim_again() {
     let cluster = secure(1).await;
     let client = root(&cluster);
     let invitation = client.invite_node().await.expect("an invitation");
@@ -84,7 +84,7 @@ async fn neither_a_wrong_id_nor_a_lost_answer_uses_an_invitation_up() {
 }
 
 #[tokio::test]
-async fn a_node_joins_members_that_demand_certificates() {
+async fn an_invited_node_can_join_a_cluster_that_requires_client_certificates() {
     let mut cluster = grow(Cluster::empty(&["--tls-clients", "certified"]), 1).await;
     let files = cluster.data_dir(1).join("client");
 

@@ -209,7 +209,7 @@ async fn a_lease_is_renewed_although_the_leader_hangs() {
 
 /// A frozen host closes no connection. The requests would fail if they waited for its answer.
 #[tokio::test]
-async fn reads_and_unsent_writes_move_from_a_hanging_leader_to_the_next() {
+async fn a_follower_retries_reads_and_unsent_writes_on_the_new_leader_if_the_old_one_hangs() {
     let mut cluster = Cluster::start_electing(3, &["--request-timeout-ms", "20000"]).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;

@@ -21,7 +21,7 @@ async fn a_new_voter_has_applied_the_log() {
 /// As a voter it would make the healthy node refuse all puts.
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_node_without_its_reserve_stays_a_learner_until_it_has_room() {
+async fn a_node_low_on_disk_space_stays_a_learner_until_space_is_freed() {
     let mut cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let id = cluster.prepare();

@@ -37,7 +37,7 @@ async fn a_cluster_is_founded_only_when_every_listed_node_is_empty() {
 }
 
 #[tokio::test]
-async fn a_wiped_first_node_replaces_its_former_self() {
+async fn a_wiped_first_node_rejoins_under_its_name_with_a_new_id() {
     let mut nodes = NamedNodes::start(3).await;
     nodes.client(1).put("kept", "value").await;
     nodes.wipe(1);
@@ -47,7 +47,7 @@ async fn a_wiped_first_node_replaces_its_former_self() {
 }
 
 #[tokio::test]
-async fn a_crash_after_the_cluster_has_given_an_id_leaves_no_member_behind() {
+async fn a_node_that_crashes_before_storing_its_assigned_id_rejoins_with_a_new_id() {
     let mut nodes = NamedNodes::start(1).await;
     let second = nodes.prepare();
     nodes.node(second).spec_mut().failpoints = Some("enrolled-before-identity=return".to_owned());
@@ -127,7 +127,7 @@ async fn a_name_is_not_taken_from_a_member_that_still_answers() {
 }
 
 #[tokio::test]
-async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
+async fn a_node_refuses_a_data_directory_of_another_member_or_of_etcd() {
     let mut nodes = NamedNodes::start(1).await;
     nodes.node(1).kill9();
     let second = nodes.prepare();
@@ -177,7 +177,7 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn nodes_that_were_each_restored_refuse_writes_until_one_cluster_is_left() {
+async fn separately_restored_nodes_refuse_writes_until_only_one_cluster_is_left() {
     let mut nodes = NamedNodes::start(2).await;
     nodes.client(1).put("kept", "value").await;
     let backup = nodes.cluster.folder().join("backup.rkv");
@@ -226,7 +226,7 @@ async fn nodes_that_were_each_restored_refuse_writes_until_one_cluster_is_left()
 }
 
 #[tokio::test]
-async fn an_old_majority_warns_of_a_member_that_was_restored() {
+async fn a_cluster_warns_and_stays_writable_if_one_member_is_restored_from_a_backup() {
     let mut nodes = NamedNodes::start(3).await;
     let backup = nodes.cluster.folder().join("backup.rkv");
     let first = [nodes.node(1).spec().http_addr];
@@ -241,7 +241,7 @@ async fn an_old_majority_warns_of_a_member_that_was_restored() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn scaling_down_removes_the_members_and_their_old_data_does_not_return() {
+async fn scaling_down_removes_members_which_can_rejoin_only_with_an_empty_data_directory() {
     let mut nodes = NamedNodes::start(3).await;
     nodes.client(1).put("kept", "value").await;
     nodes.node(3).kill9();

@@ -59,7 +59,7 @@ async fn an_isolated_leader_is_replaced_and_becomes_a_follower() {
 /// The old leader's heartbeats once kept the only follower that it could reach from voting, and the
 /// others were too few for an election.
 #[tokio::test]
-async fn a_leader_without_a_quorum_is_replaced_by_one_that_has_it() {
+async fn a_leader_that_reaches_only_one_of_three_followers_is_replaced() {
     let (mut cluster, links) = Cluster::start_linked(4, &[]).await;
     let old = cluster.leader().await;
     let mut rest: BTreeSet<u64> = cluster.ids().into_iter().filter(|&id| id != old).collect();

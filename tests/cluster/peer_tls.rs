@@ -111,7 +111,7 @@ async fn restart_with(cluster: &mut Cluster, id: u64, flags: &[String]) {
 }
 
 #[tokio::test]
-async fn one_rolling_restart_with_peer_certificates_hides_values_and_the_keys_of_the_cas() {
+async fn a_rolling_restart_with_peer_certificates_encrypts_traffic_and_leaks_no_private_key() {
     let (mut nodes, mut tap) = (NamedNodes::new(3, &[]), Tap::default());
     let mut entries = Vec::new();
     for id in 1..=3 {
@@ -148,7 +148,7 @@ async fn one_rolling_restart_with_peer_certificates_hides_values_and_the_keys_of
 
 // The connections that were open when certificates became required stayed without TLS.
 #[tokio::test]
-async fn open_connections_change_over_when_certificates_become_required() {
+async fn open_peer_connections_switch_to_tls_when_certificates_become_required() {
     let (mut cluster, mut tap) = (Cluster::empty(&[]), Tap::default());
     for _ in 0..3 {
         let id = cluster.prepare();

@@ -42,7 +42,7 @@ async fn voters(nodes: &NamedNodes, names: [&str; 3]) -> Vec<u64> {
 /// The node used to join as a fourth voter.
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_wiped_host_with_a_new_name_never_adds_a_voter() {
+async fn a_wiped_node_with_a_new_name_does_not_increase_the_number_of_voters() {
     let mut nodes = NamedNodes::start(3).await;
     nodes.wipe(3);
     start_as(&mut nodes, 3, ["n1", "n2", "new"]);

@@ -81,7 +81,7 @@ async fn interrupted(cluster: &mut Cluster, client: &Client, name: &str, killed:
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs much time"]
-async fn three_nodes_under_load_replace_their_authorities() {
+async fn ca_rotation_succeeds_on_three_nodes_under_load() {
     let mut cluster = secure(3).await;
     let old_root = root(&cluster);
     let old_ca = fs::read(cluster.data_dir(1).join("client/ca.crt")).expect("the CA");
@@ -190,7 +190,7 @@ async fn as_root(cluster: &Cluster, script: &str) -> String {
 }
 
 #[tokio::test]
-async fn the_steps_of_the_manual_work_with_the_files_of_the_first_node() {
+async fn the_documented_ca_rotation_steps_work_with_the_first_nodes_credentials() {
     let cluster = secure(2).await;
     let script = r#"
         rkv user add shop --role root --no-password && rkv user certify shop
@@ -214,7 +214,7 @@ async fn the_steps_of_the_manual_work_with_the_files_of_the_first_node() {
 }
 
 #[tokio::test]
-async fn a_lock_and_a_watch_go_on_with_the_files_that_replace_theirs() {
+async fn a_running_lock_and_watch_survive_a_ca_rotation_that_replaces_their_certificates() {
     let cluster = secure(2).await;
     let script = r#"
         rkv user add shop --role root --no-password && rkv user certify shop && rkv ca export >ca.crt
@@ -233,7 +233,7 @@ async fn a_lock_and_a_watch_go_on_with_the_files_that_replace_theirs() {
 }
 
 #[tokio::test]
-async fn the_switch_ends_invitations_and_any_node_can_keep_the_files_of_root() {
+async fn a_ca_switch_invalidates_invitations_and_writes_root_credentials_on_a_joined_node() {
     let mut cluster = secure(2).await;
     let client = root(&cluster);
     let invitation = client.invite_node().await.expect("an invitation");

@@ -102,7 +102,7 @@ pub(crate) async fn certify(root: &Client, user: &str) -> [Vec<u8>; 2] {
 }
 
 #[tokio::test]
-async fn one_flag_makes_a_cluster_with_certificates_and_users() {
+async fn the_secure_flag_creates_a_cluster_with_certificates_and_users() {
     let mut cluster = secure(3).await;
     let client = root(&cluster);
     client.put("private", "1").await.expect("a write");
@@ -150,7 +150,7 @@ async fn one_flag_makes_a_cluster_with_certificates_and_users() {
 }
 
 #[tokio::test]
-async fn the_advice_for_a_lost_majority_has_endpoints_with_tls() {
+async fn the_recovery_advice_after_quorum_loss_uses_https_endpoints() {
     let mut cluster = secure(2).await;
     let silent = cluster.http_addr(2);
     cluster.kill_together(&[2]);
@@ -163,7 +163,7 @@ async fn the_advice_for_a_lost_majority_has_endpoints_with_tls() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn nothing_readable_is_on_the_wire() {
+async fn keys_values_and_passwords_are_not_sent_in_plaintext() {
     let cluster = secure(3).await;
     let client = root(&cluster);
     let [key, value, password, path] = [(); 4].map(|()| format!("{:032x}", fastrand::u128(..)));
@@ -187,7 +187,7 @@ async fn nothing_readable_is_on_the_wire() {
 }
 
 #[tokio::test]
-async fn root_gets_a_new_password_with_the_data_directory_of_a_member() {
+async fn reset_root_on_a_members_data_directory_replaces_the_root_password() {
     let mut cluster = secure(1).await;
     cluster.node_mut(1).stop().await;
     let mut tool = NodeSpec::bare_command();
@@ -214,7 +214,7 @@ async fn root_gets_a_new_password_with_the_data_directory_of_a_member() {
 
 #[tokio::test]
 #[ignore = "needs openssl"]
-async fn the_certificate_of_a_client_does_not_open_the_port_for_nodes() {
+async fn a_client_certificate_is_rejected_on_the_raft_port() {
     let cluster = secure(2).await;
     eventually("strangers are refused", async || {
         refuses_strangers(&cluster, 2).await
@@ -233,7 +233,7 @@ async fn the_certificate_of_a_client_does_not_open_the_port_for_nodes() {
 }
 
 #[tokio::test]
-async fn a_running_cluster_changes_over_without_an_outage() {
+async fn a_running_cluster_switches_to_tls_without_an_outage() {
     let mut cluster = Cluster::start(3).await;
     let nodes = cluster.ids().into_iter();
     let nodes = nodes.map(|id| cluster.http_addr(id).to_string());
@@ -265,7 +265,7 @@ async fn a_running_cluster_changes_over_without_an_outage() {
 }
 
 #[tokio::test]
-async fn a_member_uses_tls_whatever_its_own_flags_lack() {
+async fn a_member_of_a_secure_cluster_requires_tls_even_without_tls_flags() {
     let mut cluster = secure(1).await;
     let file = cluster.folder().join("invitation");
     let invitation = root(&cluster).invite_node().await.expect("an invitation");
@@ -306,7 +306,7 @@ async fn a_member_uses_tls_whatever_its_own_flags_lack() {
 }
 
 #[tokio::test]
-async fn no_secret_is_in_the_output_or_readable_for_others() {
+async fn the_log_has_an_invite_hint_and_data_files_are_accessible_only_to_their_owner() {
     let mut cluster = secure(1).await;
     cluster
         .node(1)
@@ -340,7 +340,7 @@ async fn no_secret_is_in_the_output_or_readable_for_others() {
 }
 
 #[tokio::test]
-async fn a_certificate_ends_with_its_user_or_when_it_is_revoked() {
+async fn a_certificate_is_rejected_after_revocation_or_deletion_of_its_user() {
     let mut cluster = secure(2).await;
     let admin = root(&cluster);
     let send = async |method, target| {

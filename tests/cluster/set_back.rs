@@ -61,7 +61,7 @@ async fn recover(cluster: &mut Cluster, id: u64) {
 }
 
 #[tokio::test]
-async fn a_follower_that_was_set_back_stays_out_until_it_is_replaced() {
+async fn a_follower_with_a_rolled_back_data_directory_is_refused_until_replaced() {
     let mut cluster = Cluster::start(3).await;
     let (leader, id) = (cluster.leader().await, cluster.follower().await);
     let copy = copy_of(&mut cluster, id).await;
@@ -94,7 +94,7 @@ async fn a_follower_that_was_set_back_stays_out_until_it_is_replaced() {
 
 /// The new leader does not know what the node had acknowledged, and would simply send it the entries again.
 #[tokio::test]
-async fn it_is_noticed_if_the_leader_has_changed_meanwhile() {
+async fn a_rolled_back_data_directory_is_detected_after_a_leader_change() {
     let mut cluster = Cluster::start(3).await;
     let (leader, id) = (cluster.leader().await, cluster.follower().await);
     let copy = copy_of(&mut cluster, id).await;
@@ -114,7 +114,7 @@ async fn it_is_noticed_if_the_leader_has_changed_meanwhile() {
 }
 
 #[tokio::test]
-async fn it_is_noticed_if_no_member_answers_at_the_start() {
+async fn a_rolled_back_data_directory_is_detected_even_if_no_peer_answers_at_startup() {
     let steady = [
         "--election-timeout-min-ms=20000",
         "--election-timeout-max-ms=21000",
@@ -141,7 +141,7 @@ async fn it_is_noticed_if_no_member_answers_at_the_start() {
 
 /// openraft would take the entries of the new leader for those that the node has committed, and skip them.
 #[tokio::test]
-async fn a_node_does_not_follow_a_majority_that_was_set_back() {
+async fn a_node_refuses_to_follow_a_majority_with_rolled_back_data_directories() {
     let mut cluster = Cluster::start(3).await;
     let copies = [
         copy_of(&mut cluster, 2).await,
@@ -171,13 +171,13 @@ async fn a_node_does_not_follow_a_majority_that_was_set_back() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_node_does_not_install_the_snapshot_of_a_majority_that_was_set_back() {
+async fn a_node_refuses_a_snapshot_from_a_majority_with_rolled_back_data_directories() {
     snapshot_of_another_history_is_refused("30").await;
 }
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_term_change_that_is_purged_at_once_is_still_known() {
+async fn a_snapshot_of_a_rolled_back_majority_is_refused_even_if_its_term_change_was_purged() {
     snapshot_of_another_history_is_refused("1").await;
 }
 
@@ -219,7 +219,7 @@ async fn snapshot_of_another_history_is_refused(interval: &str) {
 }
 
 #[tokio::test]
-async fn a_whole_cluster_starts_from_copies_of_one_time() {
+async fn a_cluster_starts_if_all_data_directories_are_rolled_back_to_the_same_time() {
     let mut cluster = Cluster::start(3).await;
     write(&mut cluster, "before").await;
     let copy = cluster.folder().to_owned();

@@ -93,7 +93,7 @@ async fn idle_connections_do_not_delay_the_exit() {
 }
 
 #[tokio::test]
-async fn a_hangup_does_not_end_a_node() {
+async fn sighup_does_not_stop_a_node() {
     let mut cluster = Cluster::start(1).await;
     cluster.node(1).hang_up();
     cluster.client(1).put("after", "x").await;

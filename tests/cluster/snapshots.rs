@@ -102,7 +102,7 @@ async fn a_new_node_receives_a_snapshot_while_the_leader_still_writes_it() {
 
 /// The entries that are written during the installation would make several snapshots due.
 #[tokio::test]
-async fn a_follower_that_installs_slowly_catches_up_by_the_log() {
+async fn a_follower_catches_up_from_the_log_after_a_slow_snapshot_install() {
     let flags = ["--snapshot-entries", "20", "--keep-entries", "2"];
     let mut cluster = Cluster::start_with(3, &flags).await;
     let slow = cluster.follower().await;
@@ -158,7 +158,7 @@ async fn a_snapshot_can_be_larger_than_a_message() {
 }
 
 #[tokio::test]
-async fn snapshots_leave_the_map_of_an_idle_machine_alone() {
+async fn snapshots_do_not_flush_the_map_of_an_idle_state_machine() {
     let mut cluster = Cluster::start_with(2, &["--snapshot-entries", "20"]).await;
     let client = cluster.client(1);
     let module = rkv_tests::guest("rkv-rows-stored");

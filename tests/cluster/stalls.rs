@@ -15,7 +15,7 @@ async fn wait_for_successor(client: &Client, old: u64) {
 }
 
 #[tokio::test]
-async fn a_leader_whose_port_is_closed_hands_over_and_is_named() {
+async fn a_leader_with_a_closed_raft_port_transfers_leadership_and_is_named_in_a_warning() {
     let (mut cluster, links) = Cluster::start_linked(3, &[]).await;
     let old = cluster.leader().await;
     let through = cluster.others(old)[0];
@@ -40,7 +40,7 @@ async fn a_leader_whose_port_is_closed_hands_over_and_is_named() {
 }
 
 #[tokio::test]
-async fn without_a_successor_the_leader_stays_and_its_follower_is_not_ready() {
+async fn an_unreachable_leader_without_a_successor_keeps_leading_and_its_follower_is_not_ready() {
     let (mut cluster, links) = Cluster::start_linked(3, &[]).await;
     let leader = cluster.leader().await;
     let [follower, dead] = cluster.others(leader)[..] else {
@@ -68,7 +68,7 @@ async fn without_a_successor_the_leader_stays_and_its_follower_is_not_ready() {
 }
 
 #[tokio::test]
-async fn a_leader_whose_disk_stalls_hands_over_and_is_named() {
+async fn a_leader_with_a_stalled_disk_transfers_leadership_and_is_named_in_a_warning() {
     let mut cluster = Cluster::start_electing(3, &[]).await;
     let slow = cluster.follower().await;
     let stall = "log-before-commit=100*off->sleep(20000)";

@@ -72,7 +72,7 @@ async fn expect_no_second_cluster(cluster: &mut Cluster) {
 }
 
 #[tokio::test]
-async fn a_wiped_founder_of_a_secure_cluster_stops_with_and_without_its_flag() {
+async fn a_wiped_first_node_of_a_secure_cluster_exits_with_or_without_the_secure_flag() {
     let mut cluster = crate::secure::secure(3).await;
     for _ in 0..2 {
         wipe(&mut cluster, 1).await;
@@ -87,7 +87,7 @@ async fn a_wiped_founder_of_a_secure_cluster_stops_with_and_without_its_flag() {
 }
 
 #[tokio::test]
-async fn a_wiped_founder_of_a_secure_cluster_stops_also_if_it_restarts_before_its_peers_call() {
+async fn a_wiped_first_node_of_a_secure_cluster_exits_even_if_restarted_before_peers_connect() {
     let mut cluster = crate::secure::secure(2).await;
     cluster.node_mut(2).kill9();
     wipe(&mut cluster, 1).await;

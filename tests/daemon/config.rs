@@ -69,7 +69,7 @@ async fn flags_override_variables_and_variables_override_the_file() {
 }
 
 #[tokio::test]
-async fn printed_settings_are_a_file_with_the_same_meaning() {
+async fn printed_settings_can_be_loaded_as_a_config_file_with_the_same_values() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = write(
         folder.path(),
@@ -182,7 +182,7 @@ async fn tools_read_the_settings_that_they_need_from_the_file_of_a_node() {
 
 /// Compose files and charts set unused variables to nothing.
 #[tokio::test]
-async fn an_empty_variable_is_not_set() {
+async fn an_empty_environment_variable_is_treated_as_unset() {
     let environment = [
         "RKV_JOIN",
         "RKV_DATA_DIR",

@@ -114,7 +114,7 @@ async fn stopped_node(other: String) -> (Cluster, impl Fn(&str) -> String) {
 }
 
 #[tokio::test]
-async fn the_tables_have_every_setting() {
+async fn every_flag_in_the_help_is_covered_by_a_test_table() {
     let help = rkvd(&["-h"], &[]).await.log;
     let rows = REFUSED.iter().chain(EFFECTIVE).map(|(flags, _)| *flags);
     let known: Vec<&str> = rows

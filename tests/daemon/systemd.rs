@@ -112,7 +112,7 @@ async fn the_example_is_valid_with_and_without_its_commented_settings() {
 
 /// systemd starts what depends on a node once it serves requests, and kills it if it gives no sign of life.
 #[tokio::test]
-async fn a_node_tells_systemd_how_it_is_doing() {
+async fn a_node_sends_ready_watchdog_and_stopping_notifications_to_systemd() {
     let folder = TempDir::new().expect("a folder");
     let path = folder.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("a socket");

@@ -154,7 +154,7 @@ fn free_ports() -> Vec<u16> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
-async fn three_services_form_a_cluster_with_host_names_that_resolve_here() {
+async fn three_services_form_a_cluster_and_each_serves_a_written_key() {
     let project = Project::new();
     project.up();
     project.ready().await;

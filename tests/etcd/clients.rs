@@ -20,7 +20,7 @@ async fn published_clients_pass_their_tests() {
 /// its own keys.
 #[tokio::test]
 #[ignore = "needs Patroni"]
-async fn patroni_keeps_postgresql_alive() {
+async fn patroni_loses_no_postgresql_write_across_a_switchover_and_leader_failures() {
     require_program("patroni", "hack/setup.sh --patroni");
     let mut patroni = Command::new(file("hack/patroni.py"));
     patroni.arg("--secure").arg(rkv_tests::rkvd());

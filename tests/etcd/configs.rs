@@ -95,54 +95,54 @@ async fn serves_a_put(name: &str) -> String {
 }
 
 #[tokio::test]
-async fn kubeadm() {
+async fn a_node_with_the_etcd_config_of_kubeadm_serves_a_put() {
     serves_a_put("kubeadm.txt").await;
     serves_a_put("kubeadm-old.txt").await;
 }
 
 #[tokio::test]
-async fn kubespray() {
+async fn a_node_with_the_etcd_config_of_kubespray_serves_a_put() {
     serves_a_put("kubespray.txt").await;
 }
 
 #[tokio::test]
-async fn kubeasz() {
+async fn a_node_with_the_etcd_config_of_kubeasz_serves_a_put() {
     serves_a_put("kubeasz.txt").await;
 }
 
 #[tokio::test]
-async fn pigsty() {
+async fn a_node_with_the_etcd_config_of_pigsty_serves_a_put() {
     serves_a_put("pigsty.yml").await;
 }
 
 #[tokio::test]
-async fn bitnami() {
+async fn a_node_with_the_etcd_config_of_bitnami_serves_a_put() {
     serves_a_put("bitnami.txt").await;
 }
 
 #[tokio::test]
-async fn apisix() {
+async fn a_node_with_the_etcd_config_of_apisix_serves_a_put_and_logs_that_v2_is_unsupported() {
     let log = serves_a_put("apisix.txt").await;
     assert_contains!(log, "does not serve version 2");
 }
 
 #[tokio::test]
-async fn milvus() {
+async fn a_node_with_the_etcd_config_of_milvus_serves_a_put() {
     serves_a_put("milvus.txt").await;
 }
 
 #[tokio::test]
-async fn debian() {
+async fn a_node_with_the_etcd_config_of_debian_serves_a_put() {
     serves_a_put("debian.txt").await;
 }
 
 #[tokio::test]
-async fn k3s() {
+async fn a_node_with_the_etcd_config_of_k3s_serves_a_put() {
     serves_a_put("k3s.yml").await;
 }
 
 #[tokio::test]
-async fn the_sample_file_of_etcd() {
+async fn a_node_with_the_sample_config_file_of_etcd_serves_a_put() {
     serves_a_put("etcd-sample.yml").await;
 }
 

@@ -79,7 +79,7 @@ async fn keys_are_the_same_for_etcdctl_and_curl() {
 
 #[tokio::test]
 #[ignore = "needs etcd and etcdctl"]
-async fn transactions_compare_first() {
+async fn a_txn_runs_its_success_branch_when_all_comparisons_hold() {
     let (_cluster, etcdctl) = start().await;
     etcdctl.run("put a 1").await;
     let mut command = etcdctl.command("txn");
@@ -114,7 +114,7 @@ async fn leases_locks_and_elections_work() {
 
 /// The health as etcd has it, for probes. Without parameters it is rkv's own.
 #[tokio::test]
-async fn health_has_the_form_of_etcd() {
+async fn the_health_endpoint_answers_in_etcd_format_when_given_etcd_parameters() {
     let (_cluster, client) = Cluster::single(&[]).await;
     let probes = ["/health?serializable=true", "/health?exclude=NOSPACE"];
     for probe in probes {
@@ -155,7 +155,7 @@ async fn members_and_their_state_are_reported() {
 
 #[tokio::test]
 #[ignore = "needs etcd and etcdctl"]
-async fn etcdctl_shows_the_refusal_of_a_rule() {
+async fn etcdctl_prints_the_reason_when_a_write_once_rule_rejects_a_change() {
     let (cluster, etcdctl) = start().await;
     rkv_tests::command_line::said(&cluster, "rule add once write-once --prefix a/", 0).await;
     etcdctl.run("put a/1 one").await;

@@ -49,7 +49,7 @@ async fn every_request_of_a_stream_is_answered() {
 }
 
 #[tokio::test]
-async fn both_checksums_and_the_alarms_are_served() {
+async fn hash_and_hashkv_return_the_same_hash_and_the_alarm_list_is_empty() {
     let (_cluster, client) = Cluster::single(&[]).await;
     client.put("a", "1").await;
     let hash: Value = client

@@ -67,7 +67,7 @@ async fn a_learner_is_added_before_it_starts_and_votes_only_after_its_promotion(
 }
 
 #[tokio::test]
-async fn a_member_is_moved_and_the_leader_is_removed_through_any_node() {
+async fn a_follower_accepts_a_peer_url_update_and_the_removal_of_the_leader() {
     let mut cluster = Cluster::start(3).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let moved = 6 - leader - follower;

@@ -36,7 +36,7 @@ pub(crate) async fn start_etcd(program: &Path, folder: &Path) -> (Process, Clien
 
 #[tokio::test]
 #[ignore = "needs etcd and etcdctl"]
-async fn random_requests_have_the_answers_of_etcd() {
+async fn random_requests_get_the_same_responses_as_from_etcd() {
     let etcd = require_program("etcd", INSTALL);
     let python = require_program("python3", INSTALL);
     let cluster = Cluster::start(1).await;
@@ -73,7 +73,7 @@ async fn mirror(source: &Etcdctl, target: &Etcdctl, from: &str, to: &str, log: &
 
 #[tokio::test]
 #[ignore = "needs etcd and etcdctl"]
-async fn keys_move_from_etcd_and_back() {
+async fn keys_can_be_mirrored_from_etcd_to_rkv_and_back() {
     let etcd = require_program("etcd", INSTALL);
     let cluster = Cluster::start(1).await;
     let folder = tempfile::tempdir().expect("a folder");

@@ -139,7 +139,7 @@ async fn save(node: &Client, token: &str, path: &Path) {
 }
 
 #[tokio::test]
-async fn a_snapshot_of_etcd_becomes_a_cluster() {
+async fn a_cluster_can_be_restored_from_an_etcd_snapshot() {
     for version in ["3.4.23", "3.5.16"] {
         let (mut cluster, node) = restored(&snapshot_of(version)).await;
         expect_content(&node).await;
@@ -203,7 +203,7 @@ async fn a_damaged_snapshot_is_refused_and_an_interrupted_import_can_be_repeated
 }
 
 #[tokio::test]
-async fn a_snapshot_for_etcd_is_a_backup_of_all_machines() {
+async fn a_snapshot_saved_through_the_etcd_api_restores_all_state_machines() {
     let cluster = Cluster::start(1).await;
     let (node, snapshot) = (cluster.client(1), cluster.folder().join("snapshot"));
     node.add_guest("rows", "rkv-rows").await;
@@ -215,7 +215,7 @@ async fn a_snapshot_for_etcd_is_a_backup_of_all_machines() {
 }
 
 #[tokio::test]
-async fn a_wrong_file_is_refused_with_advice_for_its_kind() {
+async fn restoring_a_wrong_kind_of_file_is_refused_with_specific_advice() {
     let cluster = unstarted();
     let (folder, packed) = (cluster.folder(), cluster.folder().join("packed"));
     fs::write(&packed, b"\x1f\x8b\x08\0\0\0\0\0").unwrap();
@@ -232,7 +232,7 @@ async fn a_wrong_file_is_refused_with_advice_for_its_kind() {
 }
 
 #[tokio::test]
-async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
+async fn a_restore_is_refused_if_the_data_directory_has_newer_etcd_data() {
     let (cluster, newer) = (unstarted(), Cluster::start(1).await);
     let of_rkv = cluster.folder().join("of-rkv");
     save(&newer.client(1), "", &of_rkv).await;

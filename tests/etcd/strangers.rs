@@ -92,7 +92,7 @@ async fn state(node: &Client, root: &str) -> String {
 
 /// etcd's CVE-2026-33413, Consul's CVE-2020-7955.
 #[tokio::test]
-async fn every_call_needs_a_user() {
+async fn grpc_calls_without_a_valid_token_or_permission_are_refused() {
     let cluster = secured().await;
     let node = cluster.client(1);
     let (root, alice) = (log_in(&node, "root").await, log_in(&node, "alice").await);
@@ -134,7 +134,7 @@ async fn every_call_needs_a_user() {
 
 /// Patroni lists the members before it logs in, and after a move from etcd with a token of etcd.
 #[tokio::test]
-async fn a_public_member_list_opens_nothing_else() {
+async fn the_public_member_list_flag_exempts_only_the_member_list_from_authentication() {
     let cluster = secured_with(&["--public-member-list"]).await;
     let node = cluster.client(1);
     for (token, refusal) in [
@@ -158,7 +158,7 @@ async fn a_public_member_list_opens_nothing_else() {
 }
 
 #[tokio::test]
-async fn what_others_have_let_through_is_refused() {
+async fn permission_bypasses_known_from_etcd_and_consul_cves_are_denied() {
     let cluster = secured().await;
     let node = cluster.client(1);
     let (root, alice) = (log_in(&node, "root").await, log_in(&node, "alice").await);
@@ -248,7 +248,7 @@ async fn what_others_have_let_through_is_refused() {
 
 /// One request without a permission ended a cluster of etcd 3.4.23 for good.
 #[tokio::test]
-async fn empty_requests_about_users_change_nothing() {
+async fn empty_auth_requests_are_rejected_and_change_nothing() {
     let cluster = secured().await;
     let node = cluster.client(1);
     let root = log_in(&node, "root").await;
@@ -279,7 +279,7 @@ async fn empty_requests_about_users_change_nothing() {
 
 /// etcd's CVE-2021-28235, and a fix of NATS from April 2026.
 #[tokio::test]
-async fn secrets_are_neither_in_logs_nor_in_figures_nor_in_backups() {
+async fn passwords_and_tokens_do_not_appear_in_logs_metrics_or_backups() {
     let cluster = secured().await;
     let node = cluster.client(1);
     let root = log_in(&node, "root").await;

@@ -218,7 +218,7 @@ async fn streams_of_a_removed_node_end() {
 }
 
 #[tokio::test]
-async fn a_watch_from_a_lost_revision_ends_although_nobody_writes() {
+async fn a_watch_from_before_a_state_reset_is_canceled_without_further_writes() {
     let (cluster, node) = Cluster::single(&[]).await;
     node.put("key", "lost").await;
     let store = node.upload("rkv-kv").await.module();

@@ -35,7 +35,7 @@ async fn etcdctl_uses_tls_with_each_member() {
 
 #[tokio::test]
 #[ignore = "needs etcd and etcdctl"]
-async fn a_certificate_stands_for_its_user() {
+async fn a_client_certificate_authenticates_its_user() {
     let mut cluster = Cluster::empty(&["--secure"]);
     let id = cluster.start_new_node();
     let mut etcdctl = Etcdctl::of(&cluster);

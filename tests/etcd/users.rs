@@ -6,7 +6,7 @@ use crate::etcdctl::Etcdctl;
 
 #[tokio::test]
 #[ignore = "needs etcd and etcdctl"]
-async fn users_and_roles_are_those_of_etcd() {
+async fn etcdctl_manages_users_and_roles_with_the_output_and_errors_of_etcd() {
     let cluster = Cluster::start(3).await;
     let etcdctl = Etcdctl::of(&cluster);
     for (arguments, output) in [

@@ -115,18 +115,18 @@ async fn watch_all(streams: usize, watches: usize) {
 }
 
 #[tokio::test]
-async fn a_thousand_watches_on_one_connection() {
+async fn a_thousand_watches_on_one_connection_get_their_events_once_and_in_order() {
     watch_all(1, 1_000).await;
 }
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn ten_thousand_watches_on_ten_connections() {
+async fn ten_thousand_watches_on_ten_connections_get_their_events_once_and_in_order() {
     watch_all(10, 10_000).await;
 }
 
 #[tokio::test]
-async fn a_watch_without_changes_tells_its_progress() {
+async fn an_idle_watch_gets_progress_notifications() {
     let (cluster, client) = Cluster::single(&["--watch-progress-ms", "50"]).await;
     let mut watches = Watches::open(cluster.http_addr(1)).await;
     let with_progress = |start_revision| WatchCreateRequest {
@@ -174,7 +174,7 @@ async fn a_request_for_progress_waits_until_all_watches_have_caught_up() {
 }
 
 #[tokio::test]
-async fn a_watch_has_what_its_client_asks_for() {
+async fn a_watch_honors_filters_prev_kv_start_revision_progress_and_cancel_requests() {
     let (cluster, client) = Cluster::single(&[]).await;
     let mut watches = Watches::open(cluster.http_addr(1)).await;
     let deletes = WatchCreateRequest {
@@ -227,7 +227,7 @@ async fn a_watch_has_what_its_client_asks_for() {
 }
 
 #[tokio::test]
-async fn a_watch_that_cannot_get_a_revision_is_told_to_read_again_and_others_go_on() {
+async fn an_oversized_revision_cancels_only_the_watch_that_exceeds_the_size_limit() {
     let cluster = Cluster::start(1).await;
     let (node, address) = (cluster.client(1), addresses(&cluster)[0]);
     for key in 0..45 {
@@ -254,7 +254,7 @@ async fn a_watch_that_cannot_get_a_revision_is_told_to_read_again_and_others_go_
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_range_that_is_too_large_for_one_revision_is_deleted() {
+async fn deleting_a_range_too_large_for_one_revision_succeeds_and_a_watch_gets_all_events() {
     let cluster = Cluster::start(1).await;
     let (node, address) = (cluster.client(1), addresses(&cluster)[0]);
     for batch in 0..45 {

@@ -187,20 +187,20 @@ pub(crate) mod tests {
         "code":"full","retryable":false}"#;
 
     #[test]
-    fn a_complete_problem_passes() {
+    fn a_valid_problem_json_response_is_parsed() {
         let problem = answer(507, "application/problem+json", FULL).problem(507);
         assert_eq!((problem.code.as_str(), problem.outcome), ("full", None));
     }
 
     #[test]
     #[should_panic(expected = "application/json")]
-    fn a_problem_under_another_content_type_fails() {
+    fn a_problem_response_with_the_wrong_content_type_fails_the_check() {
         answer(507, "application/json", FULL).problem(507);
     }
 
     #[test]
     #[should_panic(expected = "leaked out")]
-    fn a_problem_that_shows_a_source_line_fails() {
+    fn a_problem_response_that_leaks_a_source_location_fails_the_check() {
         let leak = r#"{"type":"t","title":"t","status":500,"detail":"at src/api/keys.rs:7",
             "code":"c","retryable":false}"#;
         answer(500, "application/problem+json", leak).problem(500);
@@ -208,7 +208,7 @@ pub(crate) mod tests {
 
     #[test]
     #[should_panic(expected = "an empty field")]
-    fn a_problem_without_a_code_fails() {
+    fn a_problem_response_with_an_empty_code_fails_the_check() {
         let empty =
             r#"{"type":"t","title":"t","status":500,"detail":"d","code":"","retryable":false}"#;
         answer(500, "application/problem+json", empty).problem(500);

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_daemon_is_found_above_the_folder_of_a_test_and_beside_a_program() {
+    fn rkvd_is_found_in_the_directory_of_the_executable_or_its_parent() {
         let target = tempfile::tempdir().expect("a folder");
         let daemon = target.path().join("rkvd");
         fs::write(&daemon, "").expect("write");
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_names_another_daemon() {
+    fn an_environment_variable_overrides_the_path_of_rkvd() {
         let other = tempfile::NamedTempFile::new().expect("a file");
         let found = locate(Path::new("/nowhere/deps/api"), Some(other.path().into()));
         assert_eq!(found, Ok(other.path().to_owned()));

@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_are_taken_when_they_are_complete() {
+    fn only_complete_event_blocks_are_parsed_from_the_buffer() {
         let text = b": \n\nid: 3.0\ndata: {\"a\":1}\n\nid: 4\n\nevent: missed\ndata: x\n";
         let mut received = text.to_vec();
         let taken = take_blocks(&mut received);

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_and_a_resurrected_write_are_found_and_an_unknown_one_is_neither() {
+    fn missing_acknowledged_and_present_refused_writes_are_reported_but_unknown_writes_are_not() {
         let history = History::new(vec![
             write("kept", Outcome::Acknowledged),
             write("lost", Outcome::Acknowledged),

@@ -135,7 +135,7 @@ mod tests {
 
     /// Without this test, rewording a message would silently disable the check.
     #[test]
-    fn the_daemon_has_the_messages_that_are_looked_for() {
+    fn every_incident_message_pattern_occurs_in_the_daemon_source() {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../host");
         for (text, _) in MESSAGES {
             assert!(occurs_in(&sources, text), "no source has '{text}'");
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn each_line_is_taken_once_when_it_is_complete() {
+    fn an_incident_is_reported_once_and_only_after_its_log_line_is_complete() {
         let folder = tempfile::tempdir().expect("a folder");
         let log = folder.path().join("node-7.log");
         let line = r#"{"message":"this node is quarantined","machine":"jobs"}"#;

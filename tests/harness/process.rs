@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_is_the_one_line_of_a_failed_start() {
+    async fn refusal_returns_the_error_line_of_a_failed_start() {
         let log = log_file();
         let exit = shell("echo noise; echo 'rkvd: error: no disk' >&2; exit 1", &log)
             .exit(wait::TIMEOUT)
@@ -347,7 +347,7 @@ mod tests {
 
     #[tokio::test]
     #[should_panic(expected = "not exactly one line")]
-    async fn a_failed_start_without_a_line_is_no_refusal() {
+    async fn refusal_panics_if_a_failed_start_printed_no_error_line() {
         let log = log_file();
         shell("echo oops; exit 1", &log)
             .exit(wait::TIMEOUT)

@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_field_is_an_error_even_where_null_is_not() {
+    fn a_nullable_field_may_be_null_but_not_missing() {
         let null = r#"{"id":1,"reachable":false,"stats":null}"#;
         assert!(serde_json::from_str::<NodeStats>(null).is_ok());
         let renamed = r#"{"id":1,"reachable":false,"figures":null}"#;

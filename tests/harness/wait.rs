@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_condition_that_comes_true_ends_the_wait_with_its_value() {
+    async fn a_wait_returns_the_value_once_the_condition_holds() {
         let mut looks = 0;
         let value = until("third look", TIMEOUT, async || {
             looks += 1;
@@ -79,7 +79,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     #[should_panic(expected = "until it rains; last seen: sun")]
-    async fn a_deadline_that_passes_says_what_was_seen_last() {
+    async fn a_timed_out_wait_reports_the_last_observed_state() {
         until("it rains", Duration::from_secs(1), async || {
             Err::<(), _>("sun".to_owned())
         })

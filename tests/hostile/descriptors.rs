@@ -19,7 +19,7 @@ const SLOW: usize = 400;
 
 /// Connections with an incomplete request head once used all places for a minute.
 #[tokio::test]
-async fn a_node_raises_its_limit_and_reserves_descriptors() {
+async fn a_node_raises_its_open_file_limit_and_slow_clients_cannot_exhaust_descriptors() {
     let mut cluster = Cluster::empty(&[]);
     let id = cluster.prepare();
     let spec = cluster.node(id).spec().clone();

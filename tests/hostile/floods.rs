@@ -62,7 +62,7 @@ async fn ten_thousand_idle_connections_do_not_block_other_clients() {
 
 /// The announced `content-length` was once allocated at once.
 #[tokio::test]
-async fn announced_bodies_use_no_memory() {
+async fn a_large_content_length_allocates_no_memory_before_the_body_arrives() {
     const ANNOUNCED: usize = 500;
     const GROWTH_BYTES: u64 = 64 << 20;
     let (cluster, client) = Cluster::single(&["--body-timeout-ms", "1500"]).await;

@@ -18,7 +18,7 @@ async fn start(mebibytes: u64) -> (MemoryLimit, Cluster) {
 /// The process was killed at 34 MB of values.
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_small_node_refuses_writes_before_its_memory_ends() {
+async fn a_memory_limited_node_refuses_writes_before_running_out_of_memory() {
     let (_group, mut cluster) = start(128).await;
     let client = cluster.client(1);
     let mut number = 0;
@@ -41,7 +41,7 @@ async fn a_small_node_refuses_writes_before_its_memory_ends() {
 /// An answer of 30 MB needs five times its size as JSON.
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_large_answer_does_not_end_a_small_node() {
+async fn a_large_response_does_not_crash_a_memory_limited_node() {
     const VALUES: usize = 30;
     let (_group, mut cluster) = start(256).await;
     let client = cluster.client(1);
@@ -85,7 +85,7 @@ async fn a_command_far_beyond_its_quota_takes_little_memory() {
 
 /// Each deleted value stayed in memory until the next cut.
 #[tokio::test]
-async fn deleting_large_values_does_not_take_their_size_in_memory() {
+async fn deleting_large_values_uses_less_memory_than_their_total_size() {
     let mut cluster = Cluster::start_with(1, &["--request-timeout-ms=60000"]).await;
     let (client, rows) = (cluster.client(1), guest("rkv-rows-stored"));
     client.add_machine("rows", rows, "&quota_mb=400").await;

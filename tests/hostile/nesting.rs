@@ -55,7 +55,7 @@ async fn a_result_with_nested_documents_does_not_abort_the_node() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn deep_json_does_not_end_a_node_with_little_memory() {
+async fn deeply_nested_json_does_not_crash_a_memory_limited_node() {
     let group = MemoryLimit::new(512);
     let mut cluster = Cluster::empty(&["--request-timeout-ms=50000"]);
     cluster.grow_within(&group).await;

@@ -170,7 +170,7 @@ async fn silent_connections_do_not_block_peers() {
 }
 
 #[tokio::test]
-async fn unknown_nodes_do_not_use_the_places_of_members() {
+async fn unknown_nodes_cannot_exhaust_the_connection_slots_of_members() {
     const MANY: usize = 100;
     let steady = SteadyCluster::start().await;
     // Not the node to which other tests of this file connect.

@@ -74,7 +74,7 @@ fn lines(exit: &Exit, begin: &str) -> usize {
 }
 
 #[tokio::test]
-async fn a_good_module_passes_each_comparison() {
+async fn a_correct_module_passes_all_checks() {
     let module = ModuleFile::new(&guests::jobs());
     let exit = module.check_with(JOB_COMMANDS).await;
     assert_exit(
@@ -107,7 +107,7 @@ async fn a_store_is_checked_with_generated_commands() {
 }
 
 #[tokio::test]
-async fn a_faulty_module_fails_with_the_difference() {
+async fn a_faulty_module_fails_the_check_and_the_differing_results_are_printed() {
     let module = ModuleFile::new(&guests::faulty());
     let commands = format!("{}keep 3\naddress\naddress\n", "add\n".repeat(40));
     let exit = module.check_with(&commands).await;
@@ -178,7 +178,7 @@ async fn invalid_arguments_are_reported_as_usage_errors() {
 }
 
 #[tokio::test]
-async fn a_sound_stored_machine_passes_and_hidden_state_is_found() {
+async fn a_correct_stored_machine_passes_and_one_with_state_in_memory_fails() {
     let file = ModuleFile::new(&rkv_tests::guest("rkv-rows-stored"));
     let check = async |lines| file.check_counted("50", lines).await;
     let sound = check("{\"add\":{\"rows\":3}}\n{\"timer\":{\"in_ms\":5}}\n\"refuse\"\n").await;
@@ -193,7 +193,7 @@ async fn a_sound_stored_machine_passes_and_hidden_state_is_found() {
 }
 
 #[tokio::test]
-async fn the_queries_and_timers_of_a_plain_module_are_tried() {
+async fn the_check_runs_queries_and_timers_and_reports_their_traps() {
     let module = ModuleFile::new(&guests::faulty());
     let check = async |lines| module.check_counted("0", lines).await;
     assert_exit(&check("add\n").await, 0, &["UNTRIED no query was answered"]);
@@ -205,7 +205,7 @@ async fn the_queries_and_timers_of_a_plain_module_are_tried() {
 }
 
 #[tokio::test]
-async fn a_generator_that_is_seeded_once_is_found_and_the_secure_source_passes() {
+async fn a_random_generator_seeded_once_fails_the_check_and_the_secure_source_passes() {
     for package in ["rkv-wasi", "rkv-wasi-stored"] {
         let module = ModuleFile::new(&rkv_tests::guest(package));
         let check = async |line: &str| module.check_counted("0", &line.repeat(50)).await;

@@ -62,7 +62,7 @@ fn assert_store_works(report: &Value) {
 }
 
 #[tokio::test]
-async fn each_mistake_in_a_wrapper_stops_the_activation() {
+async fn each_bug_in_a_module_that_wraps_the_store_blocks_the_activation() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let module = upload(&mut cluster, guest("rkv-slips")).await;
     for (quota, name, words) in SLIPS {
@@ -106,7 +106,7 @@ async fn each_mistake_in_a_wrapper_stops_the_activation() {
 }
 
 #[tokio::test]
-async fn a_lost_protocol_or_name_stops_the_activation() {
+async fn a_module_that_drops_the_kv_protocol_or_changes_its_name_is_not_activated() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let unlisted = upload(&mut cluster, guest("unlisted-slips")).await;
     let problem = stopped(&client, &unlisted).await.to_string();
@@ -119,7 +119,7 @@ async fn a_lost_protocol_or_name_stops_the_activation() {
 }
 
 #[tokio::test]
-async fn a_store_that_refuses_the_layout_gets_no_advice_that_discards_keys() {
+async fn a_store_module_that_rejects_the_data_layout_gets_retry_advice_and_no_reset_advice() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let slips = upload(&mut cluster, guest("rkv-slips")).await;
     for check in [true, false] {
@@ -132,7 +132,7 @@ async fn a_store_that_refuses_the_layout_gets_no_advice_that_discards_keys() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn the_trial_waits_for_a_lease_as_long_as_a_large_store_may_need() {
+async fn the_dry_run_accepts_slow_lease_expiry_in_a_large_store() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     for folder in 0..30 {
         let pair = |number| (format!("{folder}/{number}"), "1");
@@ -144,7 +144,7 @@ async fn the_trial_waits_for_a_lease_as_long_as_a_large_store_may_need() {
 }
 
 #[tokio::test]
-async fn stores_with_rules_pass() {
+async fn store_modules_with_custom_write_rules_pass_the_activation_check() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let store = client.active_module().await;
     client.put("app/1", "1").await;
@@ -166,7 +166,7 @@ async fn stores_with_rules_pass() {
 }
 
 #[tokio::test]
-async fn a_rule_that_reads_another_key_finds_that_key_in_the_trial() {
+async fn a_rule_that_reads_another_key_sees_existing_keys_in_the_dry_run() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     for key in ["driver/a", "shift/monday"] {
         client.put(key, "1").await;
@@ -190,7 +190,7 @@ async fn a_broken_store_can_be_replaced() {
 }
 
 #[tokio::test]
-async fn a_refused_state_and_unfit_parameters_name_a_way_out() {
+async fn errors_for_an_incompatible_state_or_invalid_parameters_suggest_a_remedy() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let module = upload(&mut cluster, ledger()).await;
     let problem = stopped(&client, &module).await;
@@ -206,7 +206,7 @@ async fn a_refused_state_and_unfit_parameters_name_a_way_out() {
 }
 
 #[tokio::test]
-async fn a_plain_module_is_tried_with_queries_timers_and_a_rollback() {
+async fn the_dry_run_of_a_plain_module_checks_queries_timers_and_rollback() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let old = upload(&mut cluster, faulty()).await;
     let new = upload(&mut cluster, faulty_next()).await;
@@ -248,7 +248,7 @@ async fn a_plain_module_is_tried_with_queries_timers_and_a_rollback() {
 }
 
 #[tokio::test]
-async fn a_switch_is_tried_by_default_with_the_limits_that_it_will_have() {
+async fn an_activation_does_a_dry_run_by_default_with_the_requested_limits() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let (client, store) = (client.with_trials(), client.active_module().await);
     let unlisted = upload(&mut cluster, guest("unlisted-slips")).await;

@@ -23,13 +23,13 @@ async fn count_to_three(nodes: u64) -> (Cluster, Client, String) {
 }
 
 #[tokio::test]
-async fn a_rebuild_applies_them_on_every_node() {
+async fn a_rebuild_on_every_node_replays_commands_that_fit_only_after_memory_compaction() {
     let (mut cluster, ..) = count_to_three(3).await;
     cluster.assert_equal_digests().await;
 }
 
 #[tokio::test]
-async fn an_activation_from_a_snapshot_applies_them() {
+async fn an_activation_from_a_snapshot_replays_commands_that_fit_only_after_memory_compaction() {
     let (mut cluster, client, module) = count_to_three(1).await;
     let target = format!("/machines/small/activate?module={module}&from=snapshot&memory_mb=16");
     client.post_ok(&target, "").await;
@@ -39,7 +39,7 @@ async fn an_activation_from_a_snapshot_applies_them() {
 }
 
 #[tokio::test]
-async fn a_dry_run_applies_them() {
+async fn a_dry_run_replays_commands_that_fit_only_after_memory_compaction() {
     let (_cluster, client, module) = count_to_three(1).await;
     let target = format!("/machines/small/modules/{module}/dry-run?unchecked=true");
     let tried: Value = client.post(&target, "").await.expect(200).json();

@@ -139,7 +139,7 @@ async fn a_command_that_crashes_every_node_is_skipped() {
 
 /// The other nodes have acknowledged the command, so their state is the right one.
 #[tokio::test]
-async fn a_single_node_that_crashes_takes_the_state_of_the_others() {
+async fn a_command_that_crashes_only_one_node_is_kept_and_that_node_is_repaired() {
     let mut cluster = Cluster::start_with(3, &["--checkpoint-interval-ms", "200"]).await;
     activate_faulty(&mut cluster, "").await;
     let diverged = cluster.follower().await;

@@ -105,7 +105,7 @@ async fn a_node_with_an_incompatible_engine_applies_nothing_and_reports_it() {
 /// Without checkpoints no repair happens, so the activation alone must restore its state.
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_node_without_a_state_gets_one_from_an_activation_from_a_snapshot() {
+async fn an_activation_from_a_snapshot_restores_the_state_of_a_quarantined_node() {
     let flags = ["--checkpoint-interval-ms=3600000", "--snapshot-entries=60"];
     let mut cluster = Cluster::empty(&flags);
     cluster.found_in_memory();

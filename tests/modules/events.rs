@@ -201,7 +201,7 @@ async fn a_slow_listener_learns_which_events_it_missed() {
 }
 
 #[tokio::test]
-async fn events_before_the_first_snapshot_of_a_node_are_gone() {
+async fn after_a_restart_events_are_available_only_from_a_retained_snapshot_onward() {
     let flags = ["--snapshot-entries", "20", "--keep-entries", "2"];
     let (mut cluster, leader) = start(1, &flags, faulty()).await;
     let client = cluster.client(leader);

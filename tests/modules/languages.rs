@@ -96,7 +96,7 @@ async fn switch(cluster: &mut Cluster, request: &str) -> Value {
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
-async fn the_map_goes_through_four_languages_and_back_without_losing_a_write() {
+async fn switching_a_module_between_four_languages_and_back_loses_no_write() {
     let flags = ["--snapshot-entries", "100", "--keep-entries", "5"];
     let mut cluster = Cluster::start_with(3, &flags).await;
     let mut activations = BTreeMap::new();
@@ -157,7 +157,7 @@ async fn the_map_goes_through_four_languages_and_back_without_losing_a_write() {
 /// Go's allocator reads the clock when it takes new pages, which trapped while the host was passing a large command.
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
-async fn the_exports_in_go_survive_large_commands_and_collections() {
+async fn a_go_module_survives_large_commands_and_garbage_collection() {
     let (_cluster, client) = Cluster::single(&[]).await;
     // Without collections, the commands would need several times this memory.
     client

@@ -161,7 +161,7 @@ async fn a_new_node_is_ready_only_when_a_slow_machine_has_caught_up() {
 
 /// The spinning command is still running when the others are answered.
 #[tokio::test]
-async fn the_trouble_of_a_machine_delays_no_other() {
+async fn a_trapping_or_spinning_machine_does_not_delay_other_machines() {
     let (mut cluster, client) = start(&["bad", "good"], &[]).await;
     let target = "/machines/bad/apply";
     for trouble in ["panic", "spin", "recurse", "eat"] {
@@ -224,7 +224,7 @@ async fn a_removed_machine_leaves_nothing() {
 /// Each of them has a part in the snapshots and backups that are being written at that time.
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn machines_come_and_go_during_snapshots() {
+async fn machines_can_be_added_and_removed_during_snapshots_and_backups() {
     let flags = ["--snapshot-entries", "5", "--keep-entries", "1"];
     let (mut cluster, client) = start(&["stays"], &flags).await;
     let module = &client.module_of("stays").await;
@@ -274,7 +274,7 @@ async fn machines_have_their_own_logs() {
 }
 
 #[tokio::test]
-async fn names_and_parameters_are_checked() {
+async fn invalid_machine_names_and_parameters_are_rejected() {
     let (_cluster, client) = start(&["jobs"], &[]).await;
     let module = "0".repeat(64);
     let put = async |target: String| client.follow(reqwest::Method::PUT, &target, "").await;

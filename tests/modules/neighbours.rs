@@ -59,7 +59,7 @@ async fn a_node_starts_after_a_removal_between_a_checkpoint_and_its_snapshot() {
 /// Each trap replaced the instance from which the state was being read.
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
+async fn snapshots_succeed_while_queries_of_a_large_machine_keep_trapping() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     // The query also exceeds the tenfold fuel of its last attempt.
     client.add_machine("jobs", jobs(), "&fuel=2000000").await;
@@ -108,7 +108,7 @@ async fn a_machine_that_is_more_than_half_full_is_saved_and_can_get_more_memory(
 
 /// The wrong state stayed in the node's snapshots, and was back after a restart.
 #[tokio::test]
-async fn the_repair_of_a_machine_lasts() {
+async fn a_repaired_machine_keeps_the_correct_state_after_a_restart() {
     // The snapshot comes before the difference is found.
     let (mut cluster, client) = start(&["one", "two"], &["--checkpoint-interval-ms", "2000"]).await;
     let id = cluster.follower().await;
@@ -154,7 +154,7 @@ async fn a_command_that_crashes_the_node_is_skipped_in_a_new_machine() {
 }
 
 #[tokio::test]
-async fn neither_rights_nor_other_machines_wait_for_the_main_one() {
+async fn a_spinning_main_machine_blocks_neither_role_changes_nor_other_machines() {
     let (mut cluster, client) = start_one("good", &["--request-timeout-ms", "3000"]).await;
     let module = client.module_of("good").await;
     let slow = format!("/fsm/activate?module={module}&state=reset&fuel=100000000000");
@@ -207,7 +207,7 @@ async fn a_quarantine_ends_the_streams_of_its_machine_and_no_other() {
 }
 
 #[tokio::test]
-async fn a_stream_ends_with_its_machine_or_with_the_right_to_it() {
+async fn an_event_stream_ends_when_its_machine_is_removed_or_access_is_lost() {
     let (_cluster, client) = start_one("goes", &[]).await;
     client.add_machine("stays", faulty(), "").await;
     let listen = async |path| client.stream(path).await;
@@ -228,7 +228,7 @@ async fn a_stream_ends_with_its_machine_or_with_the_right_to_it() {
 
 /// Each machine kept its own connections to the leader. After two busy ones, the leader accepted no more from that node.
 #[tokio::test]
-async fn a_follower_forwards_for_a_machine_after_others_were_busy() {
+async fn a_follower_forwards_concurrent_commands_for_many_machines_in_turn() {
     const CLIENTS: usize = 64;
     let names = ["one", "two", "three", "four", "five", "six"];
     let (mut cluster, _) = start(&names, &["--request-timeout-ms", "20000"]).await;

@@ -13,7 +13,7 @@ async fn keys_in_the_map(client: &Client) -> usize {
 }
 
 #[tokio::test]
-async fn quota_enforces_its_limit_and_leaves_the_keys_on_disk() {
+async fn the_quota_module_enforces_its_limit_and_keeps_the_keys_on_disk() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     client.put("acme/a", "1").await;
     client.put("quota/acme/", "keys=2").await;

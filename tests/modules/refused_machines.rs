@@ -32,7 +32,7 @@ async fn a_refused_machine_is_not_listed() {
 }
 
 #[tokio::test]
-async fn a_refused_machine_stays_if_another_request_has_activated_a_module() {
+async fn a_failed_add_keeps_the_machine_if_a_concurrent_request_activated_a_module() {
     let (_cluster, client, module) = start().await;
     for round in 0..20 {
         let name = format!("m{round}");

@@ -100,7 +100,7 @@ const REFUSED: &str = "refused: refused as asked (code 1)";
 const PANICKED: &str = "the module panicked or aborted";
 
 #[tokio::test]
-async fn the_same_module_has_the_same_results_again() {
+async fn a_replay_with_the_same_module_reports_no_differences() {
     let versions = Versions::start(1, &[]).await;
     let client = versions.client();
     let commands = [
@@ -127,7 +127,7 @@ async fn the_same_module_has_the_same_results_again() {
 }
 
 #[tokio::test]
-async fn other_results_of_a_new_version_are_named() {
+async fn a_replay_with_a_new_version_reports_each_differing_result() {
     let versions = Versions::start(1, &[]).await;
     let client = versions.client();
     let commands = [
@@ -168,7 +168,7 @@ async fn other_results_of_a_new_version_are_named() {
 }
 
 #[tokio::test]
-async fn a_module_that_traps_again_and_again_ends_only_its_replay() {
+async fn repeated_traps_abort_the_replay_without_affecting_the_live_state() {
     let versions = Versions::start(1, &[]).await;
     let client = versions.client();
     apply_all(&client, "/fsm", &["add"]).await;

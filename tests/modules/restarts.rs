@@ -105,7 +105,7 @@ async fn the_caches_of_python_change_no_result_on_any_node() {
 }
 
 #[tokio::test]
-async fn a_single_node_stops_a_machine_whose_results_have_changed_until_it_is_rebuilt() {
+async fn a_single_node_halts_a_machine_whose_replay_differs_until_the_machine_is_rebuilt() {
     let mut cluster = start(1, &[]).await;
     let client = cluster.client(1);
     client.query("it", "generator").await;
@@ -155,7 +155,7 @@ async fn a_node_whose_results_have_changed_copies_the_state_of_a_peer_or_stops()
 }
 
 #[tokio::test]
-async fn a_snapshot_that_lacks_what_a_query_reads_does_not_count() {
+async fn an_incomplete_snapshot_is_detected_by_a_query_and_not_used_at_restart() {
     let mut cluster = start(1, &FLAGS).await;
     let client = cluster.client(1);
     assert_eq!(client.query("it", "counted").await, "0");

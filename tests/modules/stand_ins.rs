@@ -58,7 +58,7 @@ async fn two_clusters_with_the_same_log_draw_different_bytes() {
 }
 
 #[tokio::test]
-async fn a_denied_call_points_to_outboxes_in_the_log_of_its_machine() {
+async fn a_denied_wasi_http_call_logs_a_hint_to_use_an_outbox() {
     let (_cluster, client) = Cluster::single(&[]).await;
     client.add_guest("a", "rkv-wasi").await;
     let refused = client.post("/machines/a/apply", "http").await.problem(422);

@@ -42,7 +42,7 @@ async fn an_order_that_is_refused_halfway_reserves_nothing_and_a_reservation_exp
 }
 
 #[tokio::test]
-async fn raw_pairs_are_paged_by_http_and_rkv() {
+async fn stored_pairs_are_listed_in_pages_over_http_and_by_the_cli() {
     let (cluster, client) = Cluster::single(&[]).await;
     client.add_guest("rows", "rkv-rows-stored").await;
     call(&client, "rows", json!({ "add": { "rows": 1_200 } }))
@@ -160,7 +160,7 @@ async fn a_new_version_is_tried_on_the_last_commands_and_rolled_back_with_the_pr
 }
 
 #[tokio::test]
-async fn a_quota_outlasts_a_memory_machine() {
+async fn a_storage_quota_survives_a_switch_to_an_in_memory_module_and_back() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let stored = guest("rkv-rows-stored");
     client
@@ -176,7 +176,7 @@ async fn a_quota_outlasts_a_memory_machine() {
 }
 
 #[tokio::test]
-async fn a_module_without_transfer_does_not_take_over_a_state_in_memory() {
+async fn a_module_without_the_transfer_interface_cannot_take_over_an_in_memory_state() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     client.add_guest("rows", "rkv-rows").await;
     let module = upload(&mut cluster, guest("rkv-example-inventory")).await;
@@ -189,7 +189,7 @@ async fn a_module_without_transfer_does_not_take_over_a_state_in_memory() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_store_in_memory_changes_over_and_back_with_its_history_leases_and_watches() {
+async fn upgrading_an_in_memory_store_to_disk_and_back_keeps_history_leases_and_watches() {
     let mut cluster = Cluster::empty(&FREQUENT);
     cluster.found_in_memory();
     cluster.grow_to(3).await;
@@ -226,7 +226,7 @@ async fn a_store_in_memory_changes_over_and_back_with_its_history_leases_and_wat
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
-async fn a_stored_machine_in_c_counts_across_a_restart() {
+async fn a_stored_machine_written_in_c_keeps_its_state_across_a_restart() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let tally = rkv_guest_tools::tally().into();
     client.add_machine("tally", tally, "").await;

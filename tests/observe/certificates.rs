@@ -51,6 +51,6 @@ async fn an_expired_certificate_for_joins_is_reported_until_it_is_replaced() {
 }
 
 #[tokio::test]
-async fn the_probe_of_etcd_also_reports_an_expired_certificate() {
+async fn the_etcd_style_health_check_also_reports_an_expired_certificate() {
     expire_and_renew(&["--etcd-health"]).await;
 }

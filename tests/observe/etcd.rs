@@ -60,7 +60,7 @@ async fn a_node_reports_its_id_its_role_and_the_versions() {
 }
 
 #[tokio::test]
-async fn a_lost_peer_shows_as_failures_and_a_lost_majority_as_no_leader() {
+async fn metrics_show_send_failures_for_a_dead_peer_and_no_leader_after_quorum_loss() {
     let mut cluster = Cluster::start(2).await;
     let (leader, peer) = (cluster.leader().await, cluster.follower().await);
     let node = cluster.client(leader);

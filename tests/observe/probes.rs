@@ -61,7 +61,7 @@ async fn a_healthy_node_passes_every_check() {
 }
 
 #[tokio::test]
-async fn an_unknown_check_excludes_nothing_and_a_path_names_one() {
+async fn excluding_an_unknown_check_is_ignored_and_a_subpath_runs_a_single_check() {
     let (_cluster, node) = Cluster::single(&[]).await;
     // etcd and Kubernetes ignore such names, because the checks differ between versions.
     node.get("/readyz?exclude=disc").await.expect(200);
@@ -139,7 +139,7 @@ async fn the_health_check_of_a_paused_node_times_out() {
 
 /// Its supervisor starts it again, which helps once the disk has room.
 #[tokio::test]
-async fn a_node_that_cannot_write_ends() {
+async fn a_node_exits_when_a_log_write_fails() {
     let mut cluster = Cluster::start(2).await;
     let failing_id = cluster.prepare();
     // Its disk fails only after it has become a voter.

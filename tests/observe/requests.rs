@@ -44,7 +44,7 @@ async fn wait_until_applied_once(cluster: &Cluster, field: &str, value: &Value) 
 }
 
 #[tokio::test]
-async fn a_given_or_generated_request_id_leads_to_the_command_in_the_log_of_every_node() {
+async fn a_request_id_traces_a_command_through_the_logs_of_every_node() {
     let mut cluster = Cluster::start_with(3, DEBUG).await;
     let leader = cluster.leader().await;
     let client = cluster.client(leader);

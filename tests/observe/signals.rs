@@ -56,7 +56,7 @@ async fn an_alarm_fails_health_unless_it_is_excluded() {
 
 /// A script that rebuilt the hosts in turn lost the majority, because a learner was healthy.
 #[tokio::test]
-async fn a_rebuilt_node_is_healthy_only_once_it_votes() {
+async fn a_wiped_node_is_healthy_only_after_becoming_a_voter_again() {
     let mut nodes = NamedNodes::new(3, ETCD_HEALTH);
     (1..=3).for_each(|position| nodes.start_node(position));
     // The founder is not ready while it has the only vote.
@@ -95,7 +95,7 @@ async fn a_node_that_waits_to_join_is_unhealthy() {
 }
 
 #[tokio::test]
-async fn a_learner_by_choice_answers_health_checks_as_a_learner_of_etcd() {
+async fn a_node_added_as_a_learner_answers_health_checks_like_an_etcd_learner() {
     let mut nodes = NamedNodes::new(1, ETCD_HEALTH);
     nodes.start_node(1);
     nodes.voters(1).await;
@@ -118,7 +118,7 @@ async fn a_learner_by_choice_answers_health_checks_as_a_learner_of_etcd() {
 
 /// `rkv status` called the survivor the leader, without a warning.
 #[tokio::test]
-async fn the_status_begins_with_a_lost_majority() {
+async fn quorum_loss_is_reported_first_in_the_status_and_no_node_is_shown_as_leader() {
     let mut cluster = Cluster::start(3).await;
     let survivor = cluster.leader().await;
     let others = cluster.others(survivor);

@@ -13,7 +13,7 @@ async fn settings(node: &Client) -> [Value; 2] {
 }
 
 #[tokio::test]
-async fn a_restored_cluster_has_the_issuers_and_origins() {
+async fn a_restore_keeps_token_issuers_and_allowed_origins() {
     let (_cluster, node) = Cluster::single(&[]).await;
     node.add_guest("seats", "rkv-example-seats").await;
     node.post("/users/root", "secret").await.expect(200);

@@ -146,7 +146,7 @@ async fn each_file_of_another_cluster_is_refused() {
 }
 
 #[tokio::test]
-async fn foreign_files_stay_and_hinder_nothing() {
+async fn unknown_files_in_the_data_directory_are_ignored_and_not_deleted() {
     let (mut cluster, client) = Cluster::single(&FLAGS).await;
     client.put("kept", "x").await;
     let file = cluster.folder().join("backup.rkv");
@@ -207,7 +207,7 @@ async fn a_running_node_writes_a_deleted_map_again_and_warns_of_a_deleted_log() 
 
 /// The lock used to look free, and got a second owner.
 #[tokio::test]
-async fn a_key_with_a_damaged_name_cannot_be_created_again() {
+async fn a_key_whose_name_is_corrupted_on_disk_cannot_be_created_a_second_time() {
     let mut cluster = Cluster::start_with(1, &FLAGS).await;
     cluster.client(1).put("the-lock", "first").await;
     write_until_purged(&cluster, 1).await;
@@ -264,7 +264,7 @@ fn flip_a_bit(path: &Path, rng: &mut Rng) {
 /// `RKV_FLIPS` sets the number of flips. The crates of maps and of the log have many more, without processes.
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn verify_agrees_with_a_start_and_a_restore_about_flipped_bits() {
+async fn verify_startup_and_restore_agree_on_whether_a_bit_flip_is_corruption() {
     let flips = std::env::var("RKV_FLIPS").map_or(12, |text| text.parse().expect("a number"));
     let mut cluster = with_named_map().await;
     fill(&cluster.client(1), "key", 1_000).await;

@@ -136,7 +136,7 @@ async fn expect_kept_backup(cluster: &Cluster) {
 }
 
 #[tokio::test]
-async fn a_migration_takes_the_kept_backups_and_the_folder_for_credentials_along() {
+async fn a_migration_carries_over_kept_backups_and_the_client_credentials_directory() {
     let mut cluster = unstarted();
     let [old, other] = ["old", "other"].map(|name| cluster.folder().join(name));
     // The smallest sample needs the least time.
@@ -153,7 +153,7 @@ async fn a_migration_takes_the_kept_backups_and_the_folder_for_credentials_along
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_switch_that_discards_is_refused_until_the_upgrade_is_finished() {
+async fn operations_that_discard_state_are_refused_until_the_upgrade_is_finished() {
     let mut cluster = unstarted();
     unpack("7", &cluster.data_dir(1)).await;
     cluster.restart(1).await;

@@ -104,7 +104,7 @@ async fn rights_hold_from_the_first_request_after_a_restart() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_full_and_a_quarantined_machine_cost_the_keys_nothing() {
+async fn a_full_and_a_quarantined_machine_do_not_block_writes_backups_or_joins() {
     // On a busy host, the activation of the full machine can take more than the default 5 s.
     let mut cluster = Cluster::empty(&[OFTEN, &["--request-timeout-ms", "20000"]].concat());
     // The third command halts its machine.
@@ -186,7 +186,7 @@ async fn a_follower_that_joins_and_restarts_needs_no_repair() {
 }
 
 #[tokio::test]
-async fn a_key_outlasts_many_large_answers() {
+async fn an_idempotency_key_is_remembered_after_many_large_responses() {
     let (_cluster, client) = Cluster::single(&[]).await;
     client.add_guest("x", "rkv-rows").await;
     let keyed = async |key: String, command: Value| {
@@ -216,7 +216,7 @@ async fn a_key_outlasts_many_large_answers() {
 }
 
 #[tokio::test]
-async fn limits_that_add_up_to_more_than_the_node_has_are_warned_of() {
+async fn a_node_warns_if_the_memory_limits_of_its_machines_exceed_its_memory() {
     let (_cluster, client) = Cluster::single(&[]).await;
     let module = client.upload("rkv-rows").await.module();
     // 100 of them have 400 GiB.
@@ -231,7 +231,7 @@ async fn limits_that_add_up_to_more_than_the_node_has_are_warned_of() {
 }
 
 #[tokio::test]
-async fn a_machine_that_broke_before_its_first_snapshot_is_mended_without_a_loss() {
+async fn a_machine_that_broke_before_its_first_snapshot_is_repaired_without_data_loss() {
     let mut cluster = Cluster::start_with(2, OFTEN).await;
     let client = cluster.client(1);
     client.add_guest("x", "rkv-faulty").await;
@@ -258,7 +258,7 @@ async fn a_machine_that_broke_before_its_first_snapshot_is_mended_without_a_loss
 }
 
 #[tokio::test]
-async fn a_refused_activation_from_a_snapshot_leaves_no_hold() {
+async fn a_refused_activation_from_a_snapshot_does_not_block_later_snapshots() {
     let cluster = Cluster::start_with(2, UNCHECKED).await;
     let client = cluster.client(1);
     client.add_guest("x", "rkv-faulty").await;
@@ -274,7 +274,7 @@ async fn a_refused_activation_from_a_snapshot_leaves_no_hold() {
 }
 
 #[tokio::test]
-async fn a_leader_without_a_state_resets_that_of_the_others_only_by_force() {
+async fn a_leader_that_lost_a_state_needs_force_for_a_reset_if_a_follower_has_the_state() {
     let mut cluster = Cluster::start_failing(1, UNCHECKED, "apply-fails=1*return->off").await;
     cluster.set_failpoints(None);
     cluster.grow_to(2).await;

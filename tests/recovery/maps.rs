@@ -58,7 +58,7 @@ pub(crate) fn damage(path: &Path, text: &[u8]) {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn snapshots_stay_small_and_the_tools_read_the_map() {
+async fn snapshots_exclude_stored_values_and_verify_and_dump_read_the_map_file() {
     let (mut cluster, client) = Cluster::single(&FLAGS).await;
     for number in 0..8 {
         client
@@ -123,7 +123,7 @@ async fn a_damaged_or_lost_map_is_never_served_and_is_repaired() {
 }
 
 #[tokio::test]
-async fn a_node_that_dies_in_a_flush_or_in_its_join_loses_and_doubles_nothing() {
+async fn a_crash_during_a_flush_or_a_join_neither_loses_nor_duplicates_writes() {
     let mut cluster = Cluster::start_with(2, &FLAGS).await;
     fill(&cluster.client(1), "before", 1_000).await;
     for number in 0..4 {
@@ -243,7 +243,7 @@ async fn a_small_disk_that_its_own_keys_have_filled_recovers_after_deletes() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_removed_machine_leaves_the_disks_of_a_quiet_cluster() {
+async fn the_map_file_of_a_removed_machine_is_deleted_even_in_an_idle_cluster() {
     // With the usual interval of checkpoints, whose task uses the machine until after both snapshots.
     let mut cluster = Cluster::start_with(3, &FLAGS[..4]).await;
     let leader = cluster.leader().await;

@@ -30,8 +30,7 @@ async fn expect_migrated(cluster: &mut Cluster, old: &[&Path], chosen: &str) {
 }
 
 #[tokio::test]
-async fn a_killed_cluster_comes_back_with_every_acknowledged_write_by_the_way_that_its_error_names()
-{
+async fn an_old_data_directory_is_refused_and_its_migration_keeps_all_acknowledged_writes() {
     let (mut cluster, [behind, leader, follower]) = with_old_nodes().await;
     copy_folder(&behind, &cluster.data_dir(1));
     expect_refusal(&cluster).await;
@@ -57,7 +56,7 @@ async fn a_killed_cluster_comes_back_with_every_acknowledged_write_by_the_way_th
 }
 
 #[tokio::test]
-async fn a_majority_without_the_leader_has_every_acknowledged_write() {
+async fn migrating_a_majority_without_the_leader_keeps_all_acknowledged_writes() {
     let (mut cluster, [behind, _, follower]) = with_old_nodes().await;
     expect_migrated(&mut cluster, &[&follower, &behind], "node 3, whose").await;
 }
@@ -86,7 +85,7 @@ async fn directories_that_may_lack_acknowledged_writes_are_refused() {
 }
 
 #[tokio::test]
-async fn a_single_survivor_is_recovered_at_a_log_version_that_a_node_runs() {
+async fn a_single_node_with_an_old_log_version_can_be_recovered_but_not_with_keep_log() {
     let (mut cluster, [_, leader, _]) = with_old_nodes().await;
     let keeping = recover_with(&leader, &["--yes", "--keep-log"], None).await;
     assert_exit(&keeping, 2, &["log version 10", "0.4.0"]);

@@ -198,7 +198,7 @@ async fn old_peers_that_return_do_not_affect_the_recovered_cluster() {
 }
 
 #[tokio::test]
-async fn running_nodes_and_other_folders_are_refused() {
+async fn recover_refuses_a_data_directory_that_is_in_use_or_has_no_cluster_data() {
     let mut cluster = Cluster::start(1).await;
     let data_dir = cluster.data_dir(1);
     assert_recover(&data_dir, 2, &["used by another rkvd"]).await;

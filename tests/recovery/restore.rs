@@ -145,7 +145,7 @@ async fn an_interrupted_restore_can_be_repeated() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn what_root_restores_belongs_to_the_owner_of_the_folder() {
+async fn files_restored_by_root_are_owned_by_the_owner_of_the_parent_directory() {
     let cluster = Cluster::start(1).await;
     let file = PathBuf::from(cluster.save_backup(1, "backup").await);
     let service = cluster.folder().join("service");

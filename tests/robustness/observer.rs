@@ -185,7 +185,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn each_machine_is_compared_with_itself() {
+    fn digests_are_compared_across_nodes_per_state_machine() {
         let marked = |id, name: &str, digest: &str| {
             let mut stats = stats(id, "Follower", 1, 9);
             let mut machine = stats.fsm.clone();
@@ -227,7 +227,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn terms_never_decrease_and_indexes_only_after_a_restart() {
+    fn a_term_must_never_decrease_and_a_commit_index_may_only_after_a_restart() {
         let mut invariants = Invariants::default();
         assert_eq!(invariants.check(1, &stats(1, "Follower", 5, 9)), Ok(()));
         assert_eq!(invariants.check(2, &stats(1, "Follower", 5, 7)), Ok(()));

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn two_kills_at_one_entry_excuse_one_repair_of_that_node() {
+    fn one_repair_is_allowed_for_a_node_killed_twice_at_the_same_entry() {
         let mut repairs = Repairs::default();
         let halted = incident(1, IncidentKind::Quarantine, KILLED_TWICE);
         assert!(repairs.check_log(&halted, 1).is_err());
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_of_one_machine_does_not_excuse_another() {
+    fn a_repair_allowed_for_one_machine_is_not_allowed_for_another() {
         let mut repairs = Repairs::default();
         let mut stats = stats(1, "Follower", 1, 1);
         let mut repaired = stats.fsm.clone();

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn each_addition_counts_once() {
+    fn a_repeated_or_lost_counter_increment_is_detected() {
         let count = |at, added, sum| {
             done(
                 at,
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_a_transfer_is_found() {
+    fn a_partially_applied_transfer_is_detected() {
         assert_eq!(validate(&[done(0, Action::Total(0))]), Ok(()));
         assert!(found(&[done(0, Action::Total(-5))]).contains("the total of all accounts is -5"));
     }

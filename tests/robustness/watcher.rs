@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_knows_what_it_was_told() {
+    fn a_watcher_records_its_position_and_revisions_from_received_events() {
         let mut told = Told::new(1, "end".to_owned(), 4);
         let change = r#"{"revision":7,"changes":[{"type":"put","key":"a","value":"5:xx"}]}"#;
         told.learn(&event("change", "7-00ab", change));

@@ -33,7 +33,7 @@ async fn expect_warning(client: &Client, begin: Option<&str>) {
 }
 
 #[tokio::test]
-async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
+async fn an_index_build_pauses_at_the_quota_and_resumes_after_a_crash_a_join_and_a_restore() {
     let (mut cluster, client) =
         start(1, &["--snapshot-entries", "20", "--keep-entries", "2"]).await;
     hold(&client, 1, 0..12_000).await;
@@ -76,7 +76,7 @@ async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
 }
 
 #[tokio::test]
-async fn a_timer_that_panics_is_listed_and_runs_with_the_next_module() {
+async fn a_panicking_timer_is_set_aside_and_runs_after_a_module_switch() {
     let (mut cluster, client) = start(1, &[]).await;
     activate(&client, "rkv-seats-2").await.expect(200);
     let seats = json!({ "show": 1, "seats": ["a", "b", "cursed", "d", "e"], "seconds": 0 });

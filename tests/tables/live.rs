@@ -54,7 +54,7 @@ impl Customer {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn each_stream_follows_its_own_query_through_commands_switches_and_reconnects() {
+async fn live_queries_stay_correct_across_commands_module_switches_and_reconnects() {
     let mut cluster = Cluster::empty(&["--snapshot-entries", "50", "--keep-entries", "5"]);
     cluster.found_secure().await;
     cluster.grow_to(3).await;
@@ -157,7 +157,7 @@ async fn each_stream_follows_its_own_query_through_commands_switches_and_reconne
 }
 
 #[tokio::test]
-async fn a_stream_ends_with_its_right_its_token_and_its_machine() {
+async fn a_stream_ends_on_permission_loss_token_expiry_or_machine_removal() {
     let mut cluster = Cluster::empty(&[]);
     cluster.found_secure().await;
     let root = cluster.client(1);
@@ -224,7 +224,7 @@ async fn a_follower_that_installs_a_snapshot_runs_its_queries_again() {
 }
 
 #[tokio::test]
-async fn limits_refuse_clearly_and_equal_queries_share_a_run() {
+async fn invalid_or_excess_live_queries_are_refused_and_identical_queries_share_one_execution() {
     let cluster = Cluster::start_with(1, &["--max-event-listeners", "3"]).await;
     let (client, path) = (cluster.client(1), "/machines/post/queries/padding");
     client.add_guest("post", "rkv-post").await;
@@ -288,7 +288,7 @@ async fn limits_refuse_clearly_and_equal_queries_share_a_run() {
 }
 
 #[tokio::test]
-async fn rkv_prints_results_and_refusals_and_survives_its_node() {
+async fn the_cli_watch_prints_results_and_errors_and_survives_a_node_failure() {
     let mut cluster = Cluster::start_electing(3, &[]).await;
     cluster
         .client(1)

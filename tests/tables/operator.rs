@@ -84,7 +84,7 @@ async fn rows_are_put_filtered_and_deleted_with_their_indexes_and_timers() {
 }
 
 #[tokio::test]
-async fn a_write_with_the_tag_of_an_earlier_row_changes_nothing() {
+async fn a_put_or_delete_with_a_stale_row_tag_is_rejected() {
     let (cluster, client) = start(1, &[]).await;
     hold(&client, 1, ["A1"]).await;
     let read = async || -> Value {
@@ -159,7 +159,7 @@ async fn an_import_finds_a_table_that_was_renamed_or_hidden_in_the_export() {
 }
 
 #[tokio::test]
-async fn an_import_warns_of_defaults_and_steady_times() {
+async fn an_import_warns_of_defaulted_fields_and_monotonic_clock_values() {
     let (cluster, _) = start(1, &[]).await;
     let path = cluster.write_file(
         "rows.ndjson",
@@ -175,7 +175,7 @@ async fn an_import_warns_of_defaults_and_steady_times() {
 }
 
 #[tokio::test]
-async fn a_bad_file_changes_nothing_and_csv_comes_back_as_it_was() {
+async fn an_invalid_csv_imports_nothing_and_a_valid_csv_round_trips() {
     let (cluster, client) = start(1, &[]).await;
     let good = "\u{feff}Bookings\r\nShow;Seat;Customer;Ticket;Until\r\n1;A1;=1+1;T;\r\n;;;;\r\n1;\"A;2\";\"a\"\"b\";;\r\n";
     let import = async |content: String, code| {

@@ -33,7 +33,7 @@ async fn commands_and_queries_have_routes_on_every_node() {
 }
 
 #[tokio::test]
-async fn a_wrong_name_or_argument_is_answered_with_the_right_ones() {
+async fn an_error_for_a_wrong_name_or_argument_lists_the_valid_choices() {
     let (_cluster, client) = start(1, &[]).await;
     for (path, body, status, part) in [
         (
@@ -83,7 +83,7 @@ async fn a_wrong_name_or_argument_is_answered_with_the_right_ones() {
 }
 
 #[tokio::test]
-async fn rows_come_in_pages_with_the_defaults_of_the_active_module() {
+async fn rows_are_paginated_and_show_the_field_defaults_of_the_active_module() {
     let (_cluster, client) = start(1, &[]).await;
     hold(&client, 1, ["a", "b", "c"]).await;
     hold(&client, 2, ["a"]).await;
@@ -101,7 +101,7 @@ async fn rows_come_in_pages_with_the_defaults_of_the_active_module() {
 }
 
 #[tokio::test]
-async fn the_routes_and_the_document_follow_the_active_module() {
+async fn routes_and_the_openapi_document_change_with_the_active_module() {
     let (_cluster, client) = start(1, &[]).await;
     hold(&client, 1, ["a"]).await;
     let module = upload(&client, "rkv-seats-2").await;
@@ -136,7 +136,7 @@ async fn the_routes_and_the_document_follow_the_active_module() {
 }
 
 #[tokio::test]
-async fn a_listener_learns_that_the_state_was_set_back() {
+async fn a_listener_gets_a_missed_event_after_a_rollback_to_the_previous_state() {
     let (_cluster, client) = start(1, &[]).await;
     activate(&client, "rkv-seats-3").await.expect(200);
     let mut events = client.stream(&format!("{SEATS}/events")).await;

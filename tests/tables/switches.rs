@@ -56,7 +56,7 @@ async fn a_switch_that_deletes_rows_needs_confirmation() {
 }
 
 #[tokio::test]
-async fn an_overflow_traps_and_a_query_of_an_idle_service_sees_the_time_pass() {
+async fn an_integer_overflow_traps_and_the_clocks_of_an_idle_service_advance() {
     let (mut cluster, client) = start(2, &[]).await;
     activate(&client, "rkv-seats-0").await.expect(200);
     let trap = command(&client, "subtract", json!({ "from": 100, "amount": 101 })).await;
@@ -97,7 +97,7 @@ async fn an_overflow_traps_and_a_query_of_an_idle_service_sees_the_time_pass() {
 }
 
 #[tokio::test]
-async fn a_state_that_comes_back_knows_its_idempotency_keys() {
+async fn a_restored_kept_state_retains_its_idempotency_keys() {
     let (mut cluster, client) = start(1, &[]).await;
     activate(&client, "rkv-seats-2").await.expect(200);
     let path = format!("{SEATS}/commands/hold");

@@ -11,7 +11,7 @@ use super::*;
 const HOLD: &str = r#"{"show":1,"seats":["A1","B\u009b"]}"#;
 
 #[tokio::test]
-async fn a_service_is_shipped_beside_the_keys_described_called_and_listed() {
+async fn the_cli_ships_describes_calls_and_lists_a_service_without_affecting_existing_keys() {
     let cluster = Cluster::start(1).await;
     let seats = cluster.write_file("rkv-example-seats", guest("rkv-example-seats"));
     let next = cluster.write_file("rkv-seats-2", guest("rkv-seats-2"));
@@ -61,7 +61,7 @@ async fn a_service_is_shipped_beside_the_keys_described_called_and_listed() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_role_may_call_single_commands() {
+async fn a_role_can_be_limited_to_specific_commands_and_queries() {
     let (mut cluster, _) = start(1, &[]).await;
     said(&cluster, "role add app", 0).await;
     let right = |verb, only| format!("role {verb} app call --machine seats --only {only}");

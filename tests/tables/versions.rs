@@ -153,7 +153,7 @@ async fn billing_writes_one_invoice_for_each_month_through_versions_rollbacks_an
 
 #[tokio::test]
 #[ignore = "needs further modules"]
-async fn a_module_of_an_earlier_release_takes_turns_with_its_source_built_again() {
+async fn a_module_from_an_earlier_release_and_its_rebuild_can_be_swapped_both_ways() {
     let old = seats_of_format_6();
     let built = guest("released-seats");
     let (cluster, client) = Cluster::single(&[]).await;

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_names_one_refusal() {
+    fn every_refusal_round_trips_through_its_code() {
         for refusal in Refusal::ALL {
             assert_eq!(Refusal::from_code(refusal.code()), Some(refusal));
         }

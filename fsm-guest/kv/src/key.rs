@@ -121,7 +121,7 @@ mod tests {
 
     /// Keys that differ in one byte, with lengths around multiples of a word.
     #[test]
-    fn order_is_that_of_the_bytes() {
+    fn keys_compare_in_byte_order() {
         let mut keys: Vec<Vec<u8>> = Vec::new();
         for length in [0, 1, 7, 8, 9, 15, 16, 17, 22, 23, 24, 30] {
             keys.push(vec![b'm'; length]);

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_read_as_etcd_does() {
+    fn range_bounds_are_interpreted_as_in_etcd() {
         let contains =
             |start: &[u8], end: &[u8], key: &[u8]| KeyRange::new(start, end).unwrap().contains(key);
         assert!(contains(b"a", b"", b"a") && !contains(b"a", b"", b"ab"));

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_numbers_are_read_as_they_were_written() {
+    fn record_metadata_round_trips_through_its_encoding() {
         for (revision, lease) in [(2, 0), (u64::MAX >> 1, i64::MAX), (300, -1)] {
             let meta = Meta {
                 create_revision: revision - 1,

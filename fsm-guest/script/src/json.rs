@@ -177,7 +177,7 @@ mod tests {
     const EXACT: &str = r#"{"a":[9007199254740993,-170141183460469231731687303715884105728,0.1,-3,null,true],"é\n":{"b":340282366920938463463374607431768211455}}"#;
 
     #[test]
-    fn json_is_written_as_it_was_read() {
+    fn json_round_trips_byte_for_byte() {
         assert_eq!(
             Data::parse(EXACT.as_bytes()).unwrap().json(),
             EXACT.as_bytes()
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_json_is_refused_or_read_as_a_value_that_can_be_written() {
+    fn corrupted_json_is_refused_or_parses_to_a_value_that_round_trips() {
         let mut random = fastrand::Rng::with_seed(1);
         let mut accepted = 0;
         for _ in 0..20_000 {
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn one_pass_reads_the_same_as_the_exact_reader_or_gives_up() {
+    fn the_one_pass_parser_matches_the_exact_parser_or_returns_none() {
         let numbers = "0 -0 -0.0 0.5 1e3 1E-2 -7 9007199254740991 9007199254740992 -9007199254740992 9223372036854775807 \
                        -9223372036854775808 -9223372036854775809 18446744073709551615 18446744073709551616 1e19";
         let nested = |depth| "[".repeat(depth) + &"]".repeat(depth);

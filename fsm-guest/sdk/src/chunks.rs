@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_are_full_and_joined_chunks_are_equal_for_any_size() {
+    fn all_chunks_but_the_last_are_full_and_concatenate_to_the_same_bytes_at_any_size() {
         let whole = chunks_of(usize::MAX).concat();
         let lengths = LENGTHS.iter().map(|&length| 1 + usize::from(length));
         assert_eq!(whole.len(), lengths.sum::<usize>());

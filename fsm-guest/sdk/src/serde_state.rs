@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn the_field_that_cannot_be_read_is_named() {
+    fn a_decode_error_names_the_field_that_cannot_be_read() {
         #[derive(Debug, serde::Serialize, serde::Deserialize)]
         struct Jobs {
             count: u64,

@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_byte_and_the_length_count() {
+    fn is_equal_detects_a_difference_in_any_byte_or_in_length() {
         for length in 0..30 {
             let same = vec![0; length];
             assert!(is_equal(&same, &same) && !is_equal(&same, &vec![0; length + 1]));

@@ -2,6 +2,6 @@
 
 #[test]
 #[ignore = "needs a minute to compile"]
-fn each_error_points_at_its_cause_and_names_the_fix() {
+fn each_compile_error_points_at_its_cause_and_names_the_fix() {
     trybuild::TestCases::new().compile_fail("tests/errors/*.rs");
 }

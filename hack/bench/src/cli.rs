@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn the_command_line_definition_passes_the_clap_assertions() {
         Cli::command().debug_assert();
     }
 
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn unbounded_runs_are_refused() {
+    fn out_of_range_option_values_are_refused() {
         assert!(Cli::try_parse_from(["rkv-bench", "latency", "--seconds", "61"]).is_err());
         assert!(Cli::try_parse_from(["rkv-bench", "snapshot", "--megabytes", "0"]).is_err());
         assert!(Cli::try_parse_from(["rkv-bench", "switch", "--keys", "4000001"]).is_err());

@@ -76,13 +76,13 @@ mod tests {
     }
 
     #[test]
-    fn no_samples_give_zero() {
+    fn the_median_and_maximum_of_no_samples_are_zero() {
         assert_eq!(Samples::default().median(), Duration::ZERO);
         assert_eq!(Samples::default().max(), Duration::ZERO);
     }
 
     #[test]
-    fn appended_samples_count() {
+    fn appended_samples_are_included_in_the_count_and_maximum() {
         let mut samples = millis([1]);
         samples.append(millis([5, 9]));
         assert_eq!(

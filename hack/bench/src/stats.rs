@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_covers_its_own_entry() {
+    fn entries_behind_snapshot_excludes_the_last_entry_of_the_snapshot() {
         assert_eq!(stats("9", "9").entries_behind_snapshot(), 0);
         assert_eq!(stats("9", "4").entries_behind_snapshot(), 5);
     }

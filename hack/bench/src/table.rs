@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missed_bar_stands_out() {
+    fn a_missed_target_is_printed_in_upper_case() {
         assert_eq!(verdict("> 8", true), "bar > 8: met");
         assert_eq!(verdict("> 8", false), "bar > 8: MISSED");
     }

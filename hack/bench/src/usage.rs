@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_process_uses_something() {
+    fn memory_and_write_counters_can_be_read_for_the_current_process() {
         let own = [std::process::id()];
         assert!(resident(&own).unwrap() > 0);
         written_by(own[0]).unwrap();

@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_is_asked_for_keys_and_state_machines() {
+    fn key_and_machine_name_arguments_are_completed_from_the_cluster() {
         assert_eq!(known("get "), Some(Known::Keys));
         assert_eq!(known("put a "), None);
         for before in [

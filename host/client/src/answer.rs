@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_rounded_for_people() {
+    fn durations_in_timeout_messages_are_rounded() {
         for (micros, text) in [(14_999_999, "15s"), (3_749_000, "3.7s"), (499_900, "500ms")] {
             let said = nothing_within(Duration::from_micros(micros));
             assert_eq!(said, format!("nothing within {text}"));

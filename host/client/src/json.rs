@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_written_as_they_are_read() {
+    fn a_key_value_round_trips_through_json_with_base64_for_binary_data() {
         let mut kv = KeyValue {
             key: b"a/\"b\"\n".to_vec(),
             value: b"1".to_vec(),

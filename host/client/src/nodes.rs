@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_asked_until_it_fails() {
+    fn the_current_node_stays_selected_until_skipped_or_another_node_is_preferred() {
         let nodes = Nodes::new(vec![node("a"), node("b")]);
         assert_eq!(nodes.current(), Some(node("a")));
         nodes.skip(&node("a"));
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn members_come_and_go_and_given_addresses_stay() {
+    fn a_membership_update_replaces_discovered_nodes_and_keeps_configured_addresses() {
         let nodes = Nodes::new(vec![node("a")]);
         assert!(nodes.must_refresh() && !nodes.must_refresh());
         nodes.set_members(vec![node("b"), node("a"), node("c")]);

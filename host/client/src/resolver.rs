@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_lookup_outlasts_the_attempt_that_began_it() {
+    async fn a_slow_dns_lookup_is_resumed_by_the_next_attempt_after_a_timeout() {
         let resolver = Resolver::default();
         let slow = || -> Lookup {
             Box::pin(async {

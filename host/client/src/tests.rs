@@ -83,14 +83,14 @@ async fn a_redirect_leads_to_the_leader() {
 }
 
 #[tokio::test]
-async fn a_name_under_localhost_reaches_this_machine() {
+async fn a_subdomain_of_localhost_connects_to_loopback() {
     let addr = node(|_, _| done()).await;
     let name = addr.replace("127.0.0.1", "node-1.localhost");
     assert_eq!(client(&[&name]).put("a", "1").await, Ok(7));
 }
 
 #[tokio::test]
-async fn nodes_that_redirect_to_each_other_are_not_available() {
+async fn a_redirect_loop_gives_an_unavailable_error() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap().to_string();
     let location = format!("http://{addr}/");
@@ -133,7 +133,7 @@ async fn the_next_node_is_asked_until_one_succeeds_or_refuses() {
 
 /// The node may have carried out the first request, and recognises the second one.
 #[tokio::test]
-async fn a_write_is_repeated_with_its_key_until_its_outcome_is_known() {
+async fn a_write_is_retried_with_the_same_idempotency_key_until_its_outcome_is_known() {
     let keys = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&keys);
     let slow = node(move |number, request| {
@@ -154,7 +154,7 @@ async fn a_write_is_repeated_with_its_key_until_its_outcome_is_known() {
 }
 
 #[tokio::test]
-async fn a_request_that_must_not_be_repeated_has_an_unknown_outcome() {
+async fn a_non_idempotent_request_that_times_out_reports_an_unknown_outcome() {
     let late = node(|_, _| problem(504, "\"outcome\":\"unknown\"")).await;
     let activated = client(&[&late]).activate("m", machine::Start::State).await;
     assert!(matches!(activated, Err(Error::Unknown { .. })));
@@ -168,7 +168,7 @@ async fn a_request_that_must_not_be_repeated_has_an_unknown_outcome() {
 }
 
 #[tokio::test]
-async fn each_state_machine_has_routes_of_its_own() {
+async fn requests_use_the_url_path_of_the_selected_state_machine() {
     let requests = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&requests);
     let node = node(move |_, request| {
@@ -224,7 +224,7 @@ async fn each_state_machine_has_routes_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_trial_has_the_findings_of_its_replay() {
+async fn trial_returns_the_replay_results_of_the_dry_run() {
     const REFUSED: &str = r#"{"accepted":false,"reason":"no","state_bytes":9,"elapsed_ms":1,"state_changed":false,
         "stops":[{"kind":"state","text":"no"}]}"#;
     const REPLAYED: &str = r#"{"accepted":true,"reason":null,"state_bytes":9,"elapsed_ms":1,"state_changed":false,
@@ -264,7 +264,7 @@ async fn a_health_check_is_not_repeated() {
 }
 
 #[test]
-fn an_address_has_a_host_and_a_port() {
+fn an_address_without_a_valid_port_or_scheme_is_refused() {
     for wrong in ["here", "https://here", "ftp://here:1", "here:port"] {
         let refused = Client::connect(wrong).unwrap_err();
         assert_eq!(refused, Error::Address(wrong.to_owned()));

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_that_leads_nowhere_is_not_a_missing_file() {
+    fn a_dangling_symlink_is_an_error_and_not_treated_as_a_missing_file() {
         for name in ["member", "member/snap", "member/snap/db", "member/wal"] {
             let dir = tempfile::tempdir().unwrap();
             let (link, folder) = (dir.path().join(name), dir.path().join(ETCD_FOLDER));

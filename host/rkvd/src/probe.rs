@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_of_all_interfaces_is_asked_on_loopback() {
+    fn a_wildcard_address_is_probed_on_loopback() {
         for (given, dialled) in [
             ("0.0.0.0:10002", Some("127.0.0.1:10002")),
             ("[::]:10002", Some("[::1]:10002")),

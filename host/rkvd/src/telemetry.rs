@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_valid_filter_hides_everything_else_but_warnings_about_settings() {
+    fn a_valid_log_filter_hides_other_targets_but_keeps_warnings_about_settings() {
         for text in ["off", "ERROR", "rkv::module=trace", "error, h2=debug,"] {
             assert_eq!(doubt(text), None);
             let targets = targets(text).unwrap();

@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_go_on_in_a_new_file_after_the_old_one_was_renamed() {
+    fn logging_continues_in_a_new_file_after_log_rotation() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("audit.log");
         let old = folder.path().join("audit.log.1");

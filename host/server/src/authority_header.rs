@@ -281,13 +281,13 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_decoded() {
+    fn huffman_coded_header_values_are_decoded_and_invalid_ones_rejected() {
         assert_eq!(decode(HOST).unwrap(), b"www.example.com");
         assert_eq!(decode(b"\xff\xff\xff\xff"), None);
     }
 
     #[tokio::test]
-    async fn only_what_is_no_host_is_renamed() {
+    async fn only_an_authority_header_with_an_invalid_host_is_renamed() {
         let data = frame(0, &request(URL, AUTHORITY));
         let of = |odd| {
             [

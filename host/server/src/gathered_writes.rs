@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn flushed_frames_arrive_together_and_without_further_writes() {
+    async fn flushed_frames_are_coalesced_and_sent_without_waiting_for_another_write() {
         let (server, mut client) = duplex(1 << 10);
         let mut stream = Gathered::new(server);
         let mut read = [0; 16];

@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_survives_a_short_time_without_a_leader_unless_its_node_is_left_behind() {
+    async fn a_stream_survives_a_brief_leader_loss_unless_its_node_lags_behind() {
         let (sender, streams) = streams();
         let mut brief = ends(&streams, BRIEF);
         let mut long = ends(&streams, LONG);
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_ends_on_a_node_that_cannot_know_the_changes() {
+    async fn a_stream_ends_when_its_node_is_removed_or_stops() {
         let (sender, streams) = streams();
         let mut stream = ends(&streams, LONG);
         let reason = "it was removed".to_owned();

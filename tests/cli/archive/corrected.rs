@@ -91,7 +91,7 @@ async fn correct_a_wrong_fee(count: usize) {
 }
 
 #[tokio::test]
-async fn a_corrected_past_has_the_balances_of_the_right_version() {
+async fn replaying_the_archive_with_a_fixed_module_gives_the_correct_balances() {
     correct_a_wrong_fee(100).await;
 }
 
@@ -102,7 +102,7 @@ async fn a_wrong_fee_is_corrected_after_ten_thousand_transfers() {
 }
 
 #[tokio::test]
-async fn a_repair_adds_and_deletes_rows_and_stops_at_shifted_counters() {
+async fn a_repair_adds_and_deletes_rows_and_refuses_exports_with_different_counters() {
     let (cluster, archive) = (Cluster::start(1).await, Archive::in_folder());
     cluster
         .client(1)

@@ -24,7 +24,7 @@ async fn small_archive() -> (Cluster, Archive) {
 }
 
 #[tokio::test]
-async fn a_missing_cut_altered_or_foreign_object_is_named() {
+async fn a_missing_truncated_altered_or_foreign_object_is_reported_with_its_cause() {
     let ((mut cluster, mut archive), (stranger, foreign)) =
         tokio::join!(small_archive(), small_archive());
     assert_eq!(archive.latest().await, "a=1 b=2 c=3");
@@ -68,7 +68,7 @@ async fn a_missing_cut_altered_or_foreign_object_is_named() {
 }
 
 #[tokio::test]
-async fn a_place_without_a_base_and_a_moment_outside_of_it_are_refused() {
+async fn an_empty_archive_and_a_restore_point_outside_the_archive_are_refused() {
     let (_cluster, archive) = small_archive().await;
     for (script, cause) in [
         (

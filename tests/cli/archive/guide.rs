@@ -18,7 +18,7 @@ async fn follow(archive: &Archive, cluster: &Cluster, text: &str, numbers: &[(&s
 }
 
 #[tokio::test]
-async fn a_wrong_delete_is_undone_and_a_lost_cluster_goes_on() {
+async fn the_guide_undoes_an_accidental_delete_and_restores_a_lost_cluster() {
     let (mut cluster, mut archive) = (Cluster::start(1).await, Archive::in_folder());
     let (client, nodes) = (cluster.client(1), addresses(&cluster));
     let mut archiver = archive.begin(&cluster).await;
@@ -75,7 +75,7 @@ async fn a_wrong_delete_is_undone_and_a_lost_cluster_goes_on() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn the_rows_of_a_bad_version_are_repaired() {
+async fn the_guide_repairs_rows_written_by_a_faulty_module_version() {
     let (mut cluster, mut archive) = (Cluster::start(1).await, Archive::in_folder());
     let (client, nodes) = (cluster.client(1), addresses(&cluster));
     let _archiver = archive.begin(&cluster).await;

@@ -31,7 +31,7 @@ async fn wait_for_bases(archiver: &Process, count: usize, limit: Duration) {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn eight_writers_of_300_megabytes_cause_no_gap() {
+async fn writing_300_megabytes_from_eight_clients_leaves_no_gap_in_the_archive() {
     let (mut cluster, mut archive) = (Cluster::start(1).await, Archive::in_folder());
     let (client, archiver) = (cluster.client(1), archive.begin(&cluster).await);
     let write = async |writer: u64| {
@@ -100,7 +100,7 @@ async fn relay(client: TcpStream, server: SocketAddr, has_stalled: Arc<AtomicBoo
 
 #[tokio::test]
 #[ignore = "needs SeaweedFS"]
-async fn a_slow_and_strict_server_of_s3_works_with_the_rights_of_the_manual() {
+async fn archiving_works_on_a_slow_s3_server_with_only_the_documented_permissions() {
     let (server, mut cluster) = tokio::join!(Server::start(), Cluster::start(1));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let endpoint = format!("http://{}", listener.local_addr().expect("an address"));

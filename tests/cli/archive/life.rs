@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use super::*;
 
 #[tokio::test]
-async fn a_node_keeps_the_log_for_an_archiver_and_a_gap_is_a_fault() {
+async fn a_node_retains_its_log_for_an_archiver_and_a_gap_is_reported_as_an_error() {
     let flags = ["--snapshot-entries", "10", "--keep-entries", "0"];
     let (mut cluster, mut archive) = (Cluster::start_with(1, &flags).await, Archive::in_folder());
     let (client, archiver) = (cluster.client(1), archive.begin(&cluster).await);
@@ -58,7 +58,7 @@ async fn a_node_keeps_the_log_for_an_archiver_and_a_gap_is_a_fault() {
 }
 
 #[tokio::test]
-async fn a_time_gives_the_writes_up_to_it_with_two_archivers() {
+async fn an_export_at_a_timestamp_has_the_writes_up_to_that_time_with_two_archivers_running() {
     let (mut cluster, mut archive) = (Cluster::start(1).await, Archive::in_folder());
     let _archivers = [archive.begin(&cluster).await, archive.start(&cluster, "")];
     for value in ["1", "2", "3"] {
@@ -83,7 +83,7 @@ async fn a_time_gives_the_writes_up_to_it_with_two_archivers() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn old_objects_are_deleted_and_a_long_log_gets_a_new_base() {
+async fn a_long_log_triggers_a_new_base_backup_and_expired_bases_are_deleted() {
     let (mut cluster, mut archive) = (Cluster::start(1).await, Archive::in_folder());
     let mut archiver = archive.begin(&cluster).await;
     for _ in 0..20 {
@@ -110,7 +110,7 @@ async fn old_objects_are_deleted_and_a_long_log_gets_a_new_base() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn an_emptied_place_gets_a_new_base() {
+async fn the_archiver_writes_a_new_base_backup_if_the_archive_is_emptied() {
     let (mut cluster, mut archive) = (Cluster::start(1).await, Archive::in_folder());
     let archiver = archive.begin(&cluster).await;
     cluster.client(1).put("a", "1").await;
@@ -121,7 +121,7 @@ async fn an_emptied_place_gets_a_new_base() {
 }
 
 #[tokio::test]
-async fn a_directory_that_was_set_back_does_not_continue_the_archive() {
+async fn the_archiver_refuses_a_node_restored_from_an_older_copy_of_its_data_directory() {
     let (mut cluster, mut archive) = (Cluster::start(1).await, Archive::in_folder());
     let (client, mut archiver) = (cluster.client(1), archive.begin(&cluster).await);
     cluster.node_mut(1).stop().await;
@@ -150,7 +150,7 @@ async fn a_directory_that_was_set_back_does_not_continue_the_archive() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn an_activation_from_a_snapshot_is_replayed() {
+async fn an_archive_with_an_activation_from_a_snapshot_restores_to_the_same_digest() {
     let mut cluster = Cluster::start_with(1, &["--snapshot-entries", "20"]).await;
     let (client, mut archive) = (cluster.client(1), Archive::in_folder());
     let _archiver = archive.begin(&cluster).await;
@@ -177,7 +177,7 @@ async fn an_activation_from_a_snapshot_is_replayed() {
 }
 
 #[tokio::test]
-async fn a_replay_refuses_what_a_rule_has_refused() {
+async fn writes_refused_by_a_rule_are_also_refused_when_the_archive_is_replayed() {
     let (mut cluster, mut archive) = (Cluster::start(1).await, Archive::in_folder());
     let _archiver = archive.begin(&cluster).await;
     for (command, code) in [

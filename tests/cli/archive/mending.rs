@@ -61,7 +61,7 @@ async fn each_object_is_mended(tools: Tools, archive: impl Fn(usize) -> Archive)
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn each_lost_or_cut_object_of_a_folder_is_mended() {
+async fn each_missing_or_truncated_object_in_a_folder_is_repaired() {
     let tools = Tools {
         list: "find $PLACE -type f ! -name '*#*' | sort".to_owned(),
         delete: "rm $OBJECT".to_owned(),
@@ -72,7 +72,7 @@ async fn each_lost_or_cut_object_of_a_folder_is_mended() {
 
 #[tokio::test]
 #[ignore = "needs SeaweedFS"]
-async fn each_lost_or_cut_object_of_a_bucket_is_mended() {
+async fn each_missing_or_truncated_object_in_a_bucket_is_repaired() {
     let server = Server::start().await;
     let curl = server.curl();
     let tools = Tools {
@@ -92,7 +92,7 @@ async fn each_lost_or_cut_object_of_a_bucket_is_mended() {
 }
 
 #[tokio::test]
-async fn a_month_is_not_taken_for_a_minute() {
+async fn the_ambiguous_retention_1m_is_refused_with_a_hint_to_use_30d() {
     let refused = Archive::in_folder()
         .output(&[], "rkv archive run $PLACE --keep-for 1m")
         .await;

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn an_archive_has_the_pairs_and_the_failures_of_any_moment() {
+async fn export_and_failure_replay_from_an_archive_match_the_live_results_at_that_index() {
     let (mut cluster, mut archive) = (Cluster::start(1).await, Archive::in_folder());
     let nodes = addresses(&cluster);
     let _archiver = archive.begin(&cluster).await;

@@ -109,7 +109,7 @@ fn spawn(arguments: &[String], folder: &Path) -> Process {
 
 #[tokio::test]
 #[ignore = "needs SeaweedFS"]
-async fn wrong_settings_of_s3_are_named() {
+async fn wrong_s3_settings_give_an_error_with_the_cause_and_without_the_secret() {
     let (mut server, cluster) = tokio::join!(Server::start(), Cluster::start(1));
     let archive = server.archive();
     for (settings, cause) in [

@@ -6,7 +6,7 @@
 use super::*;
 
 #[tokio::test]
-async fn an_archive_of_format_1_opens() {
+async fn a_format_1_archive_can_still_be_exported_verified_and_restored() {
     let archive = Archive::in_folder();
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/recovery/archives/1.tar.gz");
     archive.said(&format!("tar -xzf '{sample}'")).await;

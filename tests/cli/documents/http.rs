@@ -34,7 +34,7 @@ async fn the_guide_to_keys_works_with_curl_alone() {
 }
 
 #[tokio::test]
-async fn both_kinds_of_read_work() {
+async fn the_documented_examples_of_linearizable_and_stale_reads_work() {
     // A stale read may miss the write, unless the same node has answered a linearizable read since.
     follow(include_str!("../../../docs/start/reads.md"), 3).await;
 }
@@ -58,7 +58,7 @@ async fn the_examples_of_the_http_reference_run() {
 
 /// The hosts are loopback addresses, and share one folder.
 #[tokio::test]
-async fn three_hosts_form_a_secure_cluster() {
+async fn the_documented_three_host_tls_setup_forms_a_cluster() {
     let folder = TempDir::new().expect("a folder");
     let guide = include_str!("../../../docs/operating/cluster.md");
     let page = [

@@ -15,13 +15,13 @@ async fn follow(heading: &str, nodes: &[SocketAddr], folder: &Path) {
 }
 
 #[test]
-fn the_guide_shows_the_code_of_the_map() {
+fn the_python_code_in_the_guide_matches_the_map_example() {
     let map = include_str!("../../../fsm-guest/examples/map-python/state_machine.py");
     assert_eq!(code(GUIDE, "python\n"), map);
 }
 
 #[tokio::test]
-async fn module_wit_writes_the_interfaces_of_the_checkout() {
+async fn rkv_module_wit_writes_the_same_wit_files_as_the_repository_has() {
     let folder = TempDir::new().expect("a folder");
     let checkout = concat!(env!("CARGO_MANIFEST_DIR"), "/../wit");
     // The package `script` is only for rkv's own interpreter.
@@ -32,7 +32,7 @@ async fn module_wit_writes_the_interfaces_of_the_checkout() {
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
-async fn curl_alone_loads_the_map_replaces_it_and_goes_back() {
+async fn the_guide_loads_replaces_and_rolls_back_the_map_module_with_curl_alone() {
     let cluster = Cluster::start(1).await;
     let folder = TempDir::new().expect("a folder");
     for name in ["map-rust", "map-python", "map-js"] {

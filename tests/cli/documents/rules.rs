@@ -18,7 +18,7 @@ async fn follow(text: &str, file: &str, content: &[u8]) {
 }
 
 #[tokio::test]
-async fn the_guide_leads_from_a_ready_rule_to_a_script() {
+async fn the_guide_examples_for_built_in_and_scripted_rules_work() {
     let text = GUIDE.replace(section(GUIDE, PYTHON), "");
     follow(&text, "routes.ts", code(GUIDE, "ts\n").as_bytes()).await;
 }

@@ -27,7 +27,7 @@ fn assert_fails(output: &Output, code: i32, cause: &str) {
 }
 
 #[tokio::test]
-async fn the_right_for_one_key_is_enough_to_read_and_lock_it() {
+async fn a_permission_on_one_key_is_enough_to_read_and_lock_that_key() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     add_users(&nodes).await;
@@ -43,7 +43,7 @@ async fn the_right_for_one_key_is_enough_to_read_and_lock_it() {
 }
 
 #[tokio::test]
-async fn a_write_whose_answer_is_lost_stays_unknown_after_its_right_is_gone() {
+async fn a_write_with_a_lost_response_reports_an_unknown_outcome_if_permission_is_revoked() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     add_users(&nodes).await;
@@ -65,7 +65,7 @@ async fn a_write_whose_answer_is_lost_stays_unknown_after_its_right_is_gone() {
 }
 
 #[tokio::test]
-async fn a_password_works_without_a_majority_and_a_wrong_one_is_named() {
+async fn password_login_works_without_a_quorum_and_a_wrong_password_is_reported() {
     let mut cluster = Cluster::start(2).await;
     let follower = cluster.follower().await;
     let nodes = addresses(&cluster);
@@ -95,7 +95,7 @@ async fn with_own_ca(job: &Job) -> (Cluster, Ca) {
 }
 
 #[tokio::test]
-async fn a_certificate_that_is_refused_is_named_and_the_next_node_is_tried() {
+async fn a_refused_certificate_makes_the_client_try_the_next_node_or_report_the_cause() {
     let (here, there) = (Job::new(), Job::new());
     let ((ours, ca), (foreign, foreign_ca)) = tokio::join!(with_own_ca(&here), with_own_ca(&there));
     add_users(&addresses(&ours)).await;
@@ -130,7 +130,7 @@ async fn a_certificate_that_is_refused_is_named_and_the_next_node_is_tried() {
 }
 
 #[tokio::test]
-async fn nodes_of_two_clusters_get_no_write() {
+async fn a_write_is_refused_if_the_endpoints_belong_to_two_clusters() {
     let (one, other) = tokio::join!(Cluster::start(1), Cluster::start(1));
     // A client without credentials also gets the cluster id.
     add_users(&addresses(&other)).await;

@@ -106,7 +106,7 @@ async fn next_owner(job: &Job, all: &mut [Contender], after: u64) -> (u64, usize
 }
 
 #[tokio::test]
-async fn five_contenders_never_overlap() {
+async fn five_contenders_never_hold_the_lock_at_the_same_time_under_faults() {
     let length = Duration::from_secs(number("RKV_LOCK_SECONDS").unwrap_or(10));
     let seed = number("RKV_SEED").unwrap_or_else(|| fastrand::u64(..));
     println!("RKV_SEED={seed}");

@@ -14,7 +14,7 @@ const BRIEF: [&str; 3] = ["lock", "--ttl", "3s"];
 const LASTING: [&str; 3] = ["lock", "--ttl", "1h"];
 
 #[tokio::test]
-async fn a_program_that_is_cut_off_is_gone_before_the_next_owner_begins() {
+async fn a_partitioned_lock_holder_is_terminated_before_the_next_holder_starts() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let cut_off = async |verb| {
@@ -29,7 +29,7 @@ async fn a_program_that_is_cut_off_is_gone_before_the_next_owner_begins() {
 }
 
 #[tokio::test]
-async fn a_program_has_time_to_clean_up() {
+async fn a_program_that_loses_its_lock_gets_the_grace_period_to_clean_up() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let (job, cable) = (Job::new(), Cable::to(&nodes).await);
@@ -44,14 +44,14 @@ async fn a_program_has_time_to_clean_up() {
 }
 
 #[tokio::test]
-async fn a_lock_outlasts_its_time_while_it_is_renewed() {
+async fn a_lock_is_held_beyond_its_ttl_while_being_renewed() {
     let cluster = Cluster::start(1).await;
     let arguments = "lock a --ttl 3s --grace 1ms -- sleep 4";
     said(&cluster, arguments, 0).await;
 }
 
 #[tokio::test]
-async fn no_signal_to_rkv_leaves_the_program_running() {
+async fn the_program_is_terminated_whichever_signal_kills_rkv() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let signalled = async |signal: Signal| {
@@ -84,7 +84,7 @@ async fn no_signal_to_rkv_leaves_the_program_running() {
 }
 
 #[tokio::test]
-async fn a_program_is_ended_while_rkv_is_stopped() {
+async fn the_program_is_terminated_when_the_lock_expires_while_rkv_is_suspended() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let job = Job::new();
@@ -96,7 +96,7 @@ async fn a_program_is_ended_while_rkv_is_stopped() {
 }
 
 #[tokio::test]
-async fn rkv_takes_over_from_a_guard_that_is_killed_or_stopped() {
+async fn rkv_terminates_the_program_if_the_guard_process_is_killed_or_suspended() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let hit = async |(signal, words): (Signal, [&str; 3])| {
@@ -113,7 +113,7 @@ async fn rkv_takes_over_from_a_guard_that_is_killed_or_stopped() {
 }
 
 #[tokio::test]
-async fn a_program_dies_with_rkv_and_its_guard() {
+async fn the_program_is_terminated_if_both_rkv_and_the_guard_process_are_killed() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let job = Job::new();
@@ -126,7 +126,7 @@ async fn a_program_dies_with_rkv_and_its_guard() {
 }
 
 #[tokio::test]
-async fn what_a_program_leaves_behind_is_ended_before_the_lock_is_free() {
+async fn leftover_child_processes_are_terminated_before_the_lock_is_released() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let job = Job::new();
@@ -137,7 +137,7 @@ async fn what_a_program_leaves_behind_is_ended_before_the_lock_is_free() {
 }
 
 #[tokio::test]
-async fn a_program_ends_if_its_key_is_deleted_or_overwritten() {
+async fn the_program_is_terminated_if_the_lock_key_is_deleted_or_overwritten() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     for (verb, reason) in [("del", "deleted"), ("put", "overwritten")] {
@@ -151,7 +151,7 @@ async fn a_program_ends_if_its_key_is_deleted_or_overwritten() {
 }
 
 #[tokio::test]
-async fn who_waits_for_a_lock_whose_key_is_deleted_waits_for_its_owner() {
+async fn a_waiter_does_not_overlap_with_the_old_holder_when_the_lock_key_is_deleted() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let (job, cable) = (Job::new(), Cable::to(&nodes).await);
@@ -175,7 +175,7 @@ async fn who_waits_for_a_lock_whose_key_is_deleted_waits_for_its_owner() {
 }
 
 #[tokio::test]
-async fn a_lock_of_the_library_is_lost_with_its_key() {
+async fn a_client_library_lock_reports_its_loss_when_its_key_is_deleted() {
     let cluster = Cluster::start(1).await;
     let client = Client::connect(&addresses(&cluster)[0].to_string()).expect("an address");
     let lock = client.lock("a", "me", Duration::from_secs(3_600)).await;
@@ -187,7 +187,7 @@ async fn a_lock_of_the_library_is_lost_with_its_key() {
 }
 
 #[tokio::test]
-async fn the_exit_code_is_that_of_a_shell_and_the_lock_is_free() {
+async fn a_killed_or_missing_program_gives_the_expected_exit_code_and_releases_the_lock() {
     let cluster = Cluster::start(1).await;
     for (program, code) in [
         (&["sh", "-c", "ulimit -c 0; kill -SEGV $$"][..], 139),
@@ -208,7 +208,7 @@ async fn the_exit_code_is_that_of_a_shell_and_the_lock_is_free() {
 
 /// The logger of `2> >(logger)` is such a child.
 #[tokio::test]
-async fn ignored_signals_and_earlier_children_are_left_alone() {
+async fn ignored_signals_stay_ignored_and_inherited_child_processes_are_not_killed() {
     let cluster = Cluster::start(1).await;
     let rkv = command(&cluster, &[]);
     let script = r#"trap '' HUP; export RKV_PID=$$

@@ -47,7 +47,7 @@ async fn ctrl_c_ends_the_program_with_its_children_and_frees_the_lock() {
 }
 
 #[tokio::test]
-async fn after_ctrl_z_the_program_is_gone_before_the_next_owner_begins() {
+async fn after_ctrl_z_the_program_is_terminated_before_the_next_lock_holder_starts() {
     let cluster = Cluster::start(1).await;
     let (nodes, job) = (addresses(&cluster), Job::new());
     let then = "echo stopped with $?; read line; fg; echo ended with $?";

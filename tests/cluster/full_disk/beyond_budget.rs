@@ -38,7 +38,7 @@ fn expect_no_full_disk(cluster: &Cluster) {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn deleting_a_quarter_frees_full_disks_despite_a_rollback_state() {
+async fn deleting_a_quarter_of_the_keys_frees_full_disks_despite_a_rollback_state() {
     let mut cluster = Cluster::empty(&[]);
     let _disks = [1, 2, 3].map(|id| SmallDisk::mount(&cluster.data_dir(id), DISK_MIB));
     cluster.grow_to(3).await;
@@ -82,7 +82,7 @@ async fn deleting_a_quarter_frees_full_disks_despite_a_rollback_state() {
 /// Each of these commands frees old values, which the rollback state copies.
 #[tokio::test]
 #[ignore = "needs root"]
-async fn concurrent_commands_do_not_each_take_all_room_for_copies() {
+async fn concurrent_deletes_do_not_overcommit_the_disk_space_for_rollback_copies() {
     let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB, &[]).await;
     let (client, mut writers) = (cluster.client(1), Writer::all());
     raise_quota(&cluster).await;
@@ -248,7 +248,7 @@ async fn scattered_deletes_do_not_fill_the_disk() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_renewal_does_not_queue_behind_deletes_that_wait_for_flushes() {
+async fn a_lease_renewal_does_not_queue_behind_deletes_that_wait_for_flushes() {
     // With this timeout, no delete leaves the queue early.
     let flags = ["--request-timeout-ms", "60000"];
     let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB / 2, &flags).await;
@@ -297,7 +297,7 @@ async fn large_deletes_do_not_let_the_log_fill_the_disk() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_module_that_does_not_fit_is_refused() {
+async fn a_module_upload_is_refused_if_the_disk_lacks_space() {
     let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB / 2, &[]).await;
     let (client, module) = (cluster.client(1), guest("rkv-rows-stored"));
     let upload = async |filler: u8| {

@@ -116,7 +116,7 @@ pub(super) fn leave_free(cluster: &Cluster, id: u64, free_mib: u64) -> std::path
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn full_nodes_catch_up_join_and_are_emptied_without_help() {
+async fn nodes_at_their_quota_can_catch_up_join_and_delete_data_without_filling_the_disk() {
     let mut cluster = Cluster::empty(&[]);
     let _disks = [1, 2, 3, 4].map(|id| SmallDisk::mount(&cluster.data_dir(id), DISK_MIB));
     cluster.grow_to(3).await;
@@ -190,7 +190,7 @@ async fn overwrites_at_full_speed_keep_the_log_within_its_budget() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_backup_without_room_is_refused_before_it_takes_any() {
+async fn a_backup_is_refused_up_front_if_the_disk_lacks_space() {
     let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB, &[]).await;
     let (client, mut writer) = (cluster.client(1), Writer::all().remove(0));
     for _ in 0..600 {
@@ -214,7 +214,7 @@ async fn a_backup_without_room_is_refused_before_it_takes_any() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_follower_without_room_for_a_snapshot_says_so_and_goes_on_when_it_has_some() {
+async fn a_follower_without_space_for_a_snapshot_warns_and_catches_up_once_space_is_freed() {
     let mut cluster = Cluster::empty(&[]);
     let _disks = [1, 2, 3].map(|id| SmallDisk::mount(&cluster.data_dir(id), DISK_MIB));
     cluster.grow_to(3).await;

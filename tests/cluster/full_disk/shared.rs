@@ -12,7 +12,7 @@ use super::budget::{Writer, leave_free, wait_for_warning};
 /// An eighth of this disk is more than its free space.
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_small_store_works_in_the_rest_of_a_shared_disk() {
+async fn a_small_store_works_on_a_shared_disk_with_little_free_space() {
     let (mut cluster, _disk) = Cluster::start_on_disk(512, &[]).await;
     cluster.node_mut(1).kill9();
     leave_free(&cluster, 1, 60);
@@ -33,7 +33,7 @@ async fn a_small_store_works_in_the_rest_of_a_shared_disk() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn an_idle_node_postpones_its_snapshot_and_serves_reads() {
+async fn an_idle_node_on_a_full_disk_postpones_its_snapshot_and_serves_reads() {
     let (cluster, disk) = Cluster::start_on_disk(64, &[]).await;
     let client = cluster.client(1);
     client.put("key", "x").await;

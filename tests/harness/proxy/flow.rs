@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn throttled_bytes_take_their_time() {
+    async fn a_throttled_link_delivers_no_faster_than_its_rate() {
         let mut link = link();
         link.gets("first ").await;
         let bytes_per_second = 10;

@@ -59,7 +59,7 @@ async fn restored_from(cluster: &Cluster, kept: &Value) -> Cluster {
 }
 
 #[tokio::test]
-async fn a_repeated_switch_changes_nothing_and_says_so() {
+async fn repeating_an_activation_rollback_or_restore_reports_no_change() {
     let (_cluster, client) = Cluster::single(&[]).await;
     let store = client.active_module().await;
     let next = client.upload("next-store").await.module();
@@ -88,7 +88,7 @@ async fn a_repeated_switch_changes_nothing_and_says_so() {
 }
 
 #[tokio::test]
-async fn the_good_values_outlast_a_correction_and_a_rollback() {
+async fn the_state_before_a_bad_activation_is_restorable_after_a_fix_and_a_rollback() {
     let (cluster, client) = Cluster::single(&[]).await;
     let store = client.active_module().await;
     let next = client.upload("next-store").await.module();
@@ -122,7 +122,7 @@ async fn the_good_values_outlast_a_correction_and_a_rollback() {
 }
 
 #[tokio::test]
-async fn a_state_that_a_rollback_sets_aside_outgrows_the_limit_of_ordinary_states() {
+async fn a_state_kept_by_a_rollback_stays_restorable_beyond_the_normal_size_limit() {
     let mut cluster = Cluster::start_failing(1, &[], SMALL_LIMITS).await;
     let client = cluster.client(1);
     let next = client.upload("next-store").await.module();
@@ -144,7 +144,7 @@ async fn a_state_that_a_rollback_sets_aside_outgrows_the_limit_of_ordinary_state
 }
 
 #[tokio::test]
-async fn without_room_a_switch_is_refused_until_a_state_is_deleted_or_it_is_forced() {
+async fn at_the_kept_state_limit_a_reset_needs_a_deletion_or_force() {
     let cluster = Cluster::start_failing(1, &[], SMALL_LIMITS).await;
     let client = cluster.client(1);
     let reset = format!(
@@ -250,7 +250,7 @@ async fn a_damaged_kept_state_is_reported_and_does_not_stop_its_machine() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_kept_state_ends_on_every_node_when_its_week_is_over() {
+async fn a_kept_state_expires_on_every_node_after_its_retention_period() {
     let mut cluster = Cluster::start_failing(3, &[], "short-week=return").await;
     let client = cluster.leader_client().await;
     client.add_guest("side", "next-store").await;
@@ -265,7 +265,7 @@ async fn a_kept_state_ends_on_every_node_when_its_week_is_over() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn on_a_full_disk_a_kept_state_stays_and_the_refusals_name_it() {
+async fn a_full_disk_does_not_delete_a_kept_state_and_write_errors_suggest_removal() {
     let (cluster, disk) = Cluster::start_on_disk(200, &[]).await;
     let client = cluster.client(1);
     let next = client.upload("next-store").await.module();

@@ -210,7 +210,7 @@ async fn random_switches_on_three_nodes_lose_no_acknowledged_write() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn random_switches_find_a_kept_state_that_has_a_limit_or_lacks_the_last_writes() {
+async fn random_switches_detect_injected_bugs_that_lose_writes() {
     'bugs: for bug in ["kept-state-has-limit=return", "removal-loses-writes=return"] {
         for seed in 1..=10 {
             let run = Run::start(Cluster::empty(&[]), 1, Some(bug), seed).await;

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn watchers_may_know_different_spans() {
+    fn consistent_watchers_with_different_revision_ranges_are_accepted() {
         let all = [
             revision(3, Some("1")),
             revision(5, None),
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_found_with_another_watcher_or_an_acknowledged_write() {
+    fn a_missed_revision_is_detected_from_another_watcher_or_an_acknowledged_write() {
         let all = [revision(3, Some("1")), revision(5, Some("2"))];
         let gap = span(1, 5, &all[1..]);
         assert_eq!(check_changes(std::slice::from_ref(&gap), &[]), Ok(()));
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_order_and_other_changes_are_found() {
+    fn reordered_repeated_or_conflicting_revisions_are_detected() {
         let all = [revision(3, Some("1")), revision(5, Some("2"))];
         let turned = span(1, 5, &[all[1].clone(), all[0].clone()]);
         assert!(check_changes(&[turned], &[]).is_err_and(|found| found.contains("3 after 5")));

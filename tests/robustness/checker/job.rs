@@ -67,19 +67,19 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_to_an_earlier_take_may_come_after_the_job_is_done() {
+    fn a_take_sent_before_the_job_finished_may_be_answered_afterwards() {
         assert_eq!(done_with_token_7().take(0, 20, 5), Ok(()));
     }
 
     #[test]
-    fn a_take_after_the_end_is_found_whatever_its_token() {
+    fn taking_a_finished_job_is_a_violation_with_any_token() {
         for (invoked, token) in [(15, 5), (15, 7), (15, 9), (0, 7), (0, 9)] {
             assert!(done_with_token_7().take(invoked, 20, token).is_err());
         }
     }
 
     #[test]
-    fn a_job_is_done_once_and_by_its_last_take() {
+    fn a_job_can_be_finished_only_once_and_only_with_the_latest_token() {
         assert!(done_with_token_7().finish(7).is_err());
         let mut job = JobRules::default();
         assert_eq!(job.take(0, 1, 5).and(job.take(2, 3, 7)), Ok(()));

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn acknowledged_coins_must_be_visible_and_unknown_ones_may_be() {
+    fn acknowledged_payments_must_be_visible_and_payments_of_unknown_outcome_may_be() {
         let payments = [payment(0, Some(1)), payment(2, None), payment(10, Some(20))];
         for (at, coins) in [(5, 1), (5, 2), (15, 1), (15, 3), (30, 2), (30, 3)] {
             assert_eq!(validate(&payments, &[reading(at, coins)]), Ok(()), "{at}");

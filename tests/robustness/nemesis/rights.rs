@@ -219,13 +219,13 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_and_a_doubled_addition_are_found() {
+    fn lost_and_duplicated_increments_are_detected() {
         let is_valid = |count| validate(&additions(), &[], count).is_ok();
         assert_eq!([0, 1, 2, 3].map(is_valid), [false, true, true, false]);
     }
 
     #[test]
-    fn a_write_may_overlap_a_revocation_but_not_lie_within_it() {
+    fn a_write_entirely_within_a_revoked_period_is_a_violation_but_an_overlap_is_not() {
         assert_eq!(validate(&additions(), &[0..6, 7..9], 1), Ok(()));
         assert!(validate(&additions(), &[0..2, 4..9], 1).is_err());
     }

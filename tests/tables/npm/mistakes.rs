@@ -93,7 +93,7 @@ async fn a_package_that_needs_node_or_the_network_is_refused_by_name() {
 
 #[tokio::test]
 #[ignore = "needs Node and npm packages"]
-async fn a_package_passes_if_it_tests_for_node_or_is_allowed() {
+async fn a_package_is_accepted_with_a_nodejs_feature_check_or_an_explicit_allow_comment() {
     let careful =
         Project::new("export const work = () => typeof process === 'object' ? process.pid : 0;");
     careful.call(0).await;
@@ -148,7 +148,7 @@ async fn a_package_that_throws_while_it_loads_is_named() {
 
 #[tokio::test]
 #[ignore = "needs Node and npm packages"]
-async fn an_exception_deep_in_a_package_names_the_line_of_the_author() {
+async fn an_exception_deep_in_a_package_reports_the_calling_line_of_the_service() {
     let project = Project::new(
         "export function work(n = 20) { if (n === 0) throw new Error('too deep'); return 1 + work(n - 1); }",
     );
@@ -157,7 +157,7 @@ async fn an_exception_deep_in_a_package_names_the_line_of_the_author() {
 
 #[tokio::test]
 #[ignore = "needs Node and npm packages"]
-async fn a_package_may_read_the_clock_and_keep_a_cache_but_the_author_may_not() {
+async fn a_package_may_read_the_clock_at_load_and_keep_a_cache_but_service_code_may_not() {
     let project = Project::new(
         "const loaded = Date.now(), cache = []; export const work = () => { cache[0] = loaded; return cache[0]; };",
     );

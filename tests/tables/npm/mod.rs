@@ -41,7 +41,7 @@ async fn results_of_node(project: &Path) -> BTreeMap<String, String> {
 
 #[tokio::test]
 #[ignore = "needs Node and npm packages"]
-async fn packages_give_the_results_of_node_on_each_node_and_after_restarts() {
+async fn packages_return_the_same_results_as_nodejs_on_every_node_and_after_restarts() {
     let mut cluster = Cluster::start_with(3, &["--request-timeout-ms", "25000"]).await;
     let project = tempfile::tempdir().unwrap();
     let project = project.path();

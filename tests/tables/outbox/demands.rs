@@ -47,7 +47,7 @@ async fn a_receiver_that_takes_one_message_a_second_gets_all_of_them() {
 }
 
 #[tokio::test]
-async fn a_rejection_is_tried_again_if_the_outbox_has_no_function_for_it() {
+async fn a_rejected_message_is_retried_if_the_outbox_has_no_rejection_handler() {
     let cluster = asked(&[1]).await;
     let receiver = Receiver::start(|_| Some(("402 Payment Required", String::new()))).await;
     let _relay = relay(&cluster, "asked", &receiver, "relay");
@@ -57,7 +57,7 @@ async fn a_rejection_is_tried_again_if_the_outbox_has_no_function_for_it() {
 
 #[tokio::test]
 #[ignore = "needs a minute to compile"]
-async fn a_declined_card_reaches_the_service_and_a_wrong_secret_does_not() {
+async fn a_402_response_is_passed_to_the_service_and_a_400_response_is_retried() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tables/typescript/shop.ts");
@@ -95,7 +95,7 @@ async fn a_declined_card_reaches_the_service_and_a_wrong_secret_does_not() {
 }
 
 #[tokio::test]
-async fn a_request_goes_to_the_proxy_with_the_headers_of_the_file() {
+async fn a_relay_uses_the_http_proxy_and_sends_the_headers_from_the_header_file() {
     let cluster = asked(&[1]).await;
     let proxy = Receiver::start(|_| Some((OK, "fine".to_owned()))).await;
     let receiver = Receiver::start(|_| None).await;
@@ -181,7 +181,7 @@ async fn a_self_signed_receiver_is_reached_through_a_tunnel() {
 }
 
 #[tokio::test]
-async fn the_right_to_call_a_service_does_not_open_its_outboxes() {
+async fn the_call_permission_does_not_grant_access_to_outboxes() {
     let cluster = start_post(1, &[]).await;
     let nodes = addresses(&cluster);
     let run = async |line: &str, code| warned(&nodes, &Vec::from_iter(line.split(' ')), code).await;

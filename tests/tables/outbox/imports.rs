@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reply_during_the_check_of_a_merge_is_not_overwritten() {
+async fn a_merge_import_fails_if_a_message_is_acknowledged_during_validation() {
     let cluster = start_post(1, &[]).await;
     let client = cluster.client(1);
     let call = async |name: &str, arguments: Value| {
@@ -43,7 +43,7 @@ async fn a_reply_during_the_check_of_a_merge_is_not_overwritten() {
 }
 
 #[tokio::test]
-async fn a_merge_beside_messages_that_wait_for_replies_needs_confirmation() {
+async fn a_merge_import_needs_confirmation_while_messages_await_replies() {
     let cluster = start_post(1, &[]).await;
     let client = cluster.client(1);
     let ask = json!({"numbers": [1]}).to_string();
@@ -74,7 +74,7 @@ async fn a_dry_run_tells_that_an_outbox_cannot_be_replaced_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_relay_reports_a_delivery_after_the_import_that_has_held_it_back() {
+async fn a_relay_blocked_by_an_import_acknowledges_its_delivery_afterwards_without_resending() {
     let cluster = start_post(1, &[]).await;
     let (client, nodes) = (cluster.client(1), addresses(&cluster));
     let post = rkv_client::Client::new([nodes[0].to_string()], TIMEOUT)

@@ -222,7 +222,7 @@ async fn bad_answers_end_as_dead_letters_which_are_visible_and_can_be_retried() 
 }
 
 #[tokio::test]
-async fn ids_survive_an_export_and_no_rollback_repeats_one() {
+async fn message_ids_survive_export_and_import_and_are_not_reused_after_a_rollback() {
     let cluster = start_post(1, &[]).await;
     let client = cluster.client(1);
     let take = async |machine: &str| {
@@ -307,7 +307,7 @@ async fn a_relay_drains_an_outbox_that_fills_the_quota_with_little_fuel() {
 }
 
 #[tokio::test]
-async fn a_relay_that_stops_before_an_outcome_is_stored_says_so() {
+async fn a_relay_stopped_before_storing_an_outcome_exits_with_an_error() {
     let cluster = start_post(1, &[]).await;
     let one = json!({"from": 0, "to": 1, "keys": 1}).to_string();
     let path = format!("{POST}/commands/post");

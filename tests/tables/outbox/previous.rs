@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn the_plan_of_previous_lists_commands_and_messages() {
+async fn the_plan_for_a_rollback_to_the_previous_state_lists_dropped_commands_and_messages() {
     let cluster = start_post(1, &[]).await;
     let client = cluster.client(1);
     let path = format!("{POST}/previous");

@@ -47,7 +47,7 @@ async fn a_new_service_passes_its_test_and_a_failure_names_its_line() {
 }
 
 #[tokio::test]
-async fn a_folder_with_an_index_is_built_with_its_warnings() {
+async fn module_build_accepts_a_folder_with_index_ts_and_prints_warnings() {
     let folder = tempfile::tempdir().unwrap();
     let source = "import { query, service } from 'rkv';
         export default service({ name: 'app', queries: { price: query({}, () => new Intl.NumberFormat().format(1)) } });";
@@ -58,7 +58,7 @@ async fn a_folder_with_an_index_is_built_with_its_warnings() {
 }
 
 #[tokio::test]
-async fn ship_finds_state_in_a_closure() {
+async fn ship_rejects_a_service_that_keeps_state_in_a_closure() {
     let cluster = Cluster::start(1).await;
 
     let source = "import { command, service, t } from 'rkv';

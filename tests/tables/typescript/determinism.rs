@@ -25,7 +25,7 @@ async fn result(client: &Client, name: &str) -> Value {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_mistake_fails_one_command_and_is_undone() {
+async fn a_script_error_fails_only_its_command_and_its_writes_are_rolled_back() {
     // On a busy machine, the endless loop takes longer than the default timeout to use its fuel.
     let mut cluster = Cluster::start_with(2, &["--request-timeout-ms", "25000"]).await;
     let client = cluster.leader_client().await;
@@ -117,7 +117,7 @@ async fn results_depend_only_on_the_log() {
 }
 
 #[tokio::test]
-async fn the_first_command_of_an_instance_does_not_pay_for_its_start() {
+async fn instance_startup_is_not_charged_to_the_fuel_of_the_first_command() {
     let (_cluster, client) = Cluster::single(&[]).await;
     // A start takes about ten million.
     add_script(&client, "hazards", "hazards.ts", "&fuel=1000000").await;

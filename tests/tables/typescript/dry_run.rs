@@ -66,7 +66,7 @@ impl Shop {
 }
 
 #[tokio::test]
-async fn each_kind_of_difference_is_shown_under_its_function_only() {
+async fn each_kind_of_difference_is_reported_only_for_the_affected_function() {
     let shop = Shop::start(&[]).await;
     shop.call("place", json!({ "id": 7, "ms": 1 })).await;
     shop.call("pay", json!({ "id": 7 })).await;
@@ -110,7 +110,7 @@ async fn each_kind_of_difference_is_shown_under_its_function_only() {
 }
 
 #[tokio::test]
-async fn a_pending_timer_is_tried_and_calls_outlast_ticks_snapshots_restarts_and_versions() {
+async fn a_dry_run_runs_pending_timers_and_replays_calls_from_before_restarts_and_upgrades() {
     let mut shop = Shop::start(&["--snapshot-entries", "20", "--keep-entries", "2"]).await;
     shop.call("place", json!({ "id": 7, "ms": 3_600_000 }))
         .await;
@@ -136,7 +136,7 @@ async fn a_pending_timer_is_tried_and_calls_outlast_ticks_snapshots_restarts_and
 }
 
 #[tokio::test]
-async fn a_new_index_is_kept_right_while_the_calls_are_replayed() {
+async fn a_new_index_is_maintained_while_calls_are_replayed() {
     let shop = Shop::start(&[]).await;
     for id in 1..=5 {
         shop.call("place", json!({ "id": id, "ms": 3_600_000 }))

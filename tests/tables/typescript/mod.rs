@@ -22,7 +22,7 @@ async fn add_script(client: &Client, machine: &str, script: &str, limits: &str) 
 }
 
 #[tokio::test]
-async fn the_shortest_service_runs_as_it_stands() {
+async fn the_minimal_example_service_runs_unmodified() {
     let (_cluster, client) = Cluster::single(&[]).await;
     add_script(&client, "seats", "contract.ts", "").await;
     hold(&client, 1, ["A1"]).await;
@@ -54,7 +54,7 @@ async fn adding_a_service_waits_for_a_follower_that_compiles_it() {
 }
 
 #[tokio::test]
-async fn a_chosen_timeout_ends_the_wait_for_the_compiler_with_advice() {
+async fn adding_a_service_times_out_with_retry_advice_if_compilation_hangs() {
     let mut cluster = Cluster::start(1).await;
     cluster.set_failpoints(Some("compile-before=pause".to_owned()));
     cluster.grow_to(2).await;

@@ -43,7 +43,7 @@ fn each_month_is_billed_with_its_usage_until_the_month_of_the_cancellation() {
 }
 
 #[test]
-fn an_outage_skips_no_month() {
+fn months_that_pass_during_an_outage_are_still_billed() {
     let mut test = subscribed();
     test.set_timestamp(date("2027-04-15"));
     test.run(|tx| Billing::record(tx, 1, 1_000)).unwrap();
@@ -60,7 +60,7 @@ fn an_outage_skips_no_month() {
 }
 
 #[test]
-fn prices_and_dates_have_limits() {
+fn a_negative_price_or_a_start_date_far_in_the_past_is_refused() {
     let mut test = subscribed();
     let negative =
         test.run(|tx| Billing::set_plan(tx, "x".into(), Decimal::new(-1, 2), Decimal::ZERO));

@@ -51,7 +51,7 @@ fn an_order_that_is_refused_halfway_reserves_nothing() {
 }
 
 #[test]
-fn an_order_ends_once() {
+fn an_order_can_be_cancelled_or_shipped_only_once() {
     let mut host = stocked();
     for (end, available) in [("cancel", 500), ("ship", 494)] {
         let order = reserve("a", json!({"bolt": 6}), 10);
@@ -85,7 +85,7 @@ fn reservations_expire_in_steps_and_leave_nothing_behind() {
 }
 
 #[test]
-fn the_list_has_pages() {
+fn the_item_list_is_paginated_by_limit_and_after() {
     let host = stocked();
     assert_eq!(ask(&host, json!({"list": {"limit": 1}})), bolts(500, 0));
     let rest = ask(&host, json!({"list": {"after": "bolt"}}));

@@ -128,7 +128,7 @@ fn a_lease_ends_on_time_without_a_command() {
 }
 
 #[test]
-fn a_command_never_sees_a_lease_that_is_over() {
+fn an_overdue_lease_expires_before_the_next_command_runs() {
     for command in [RENEW, RELEASE] {
         let mut locks = Locks::default();
         accept(&mut locks, at(5, 0), ACQUIRE_BY_A);
@@ -190,7 +190,7 @@ fn refused_commands_have_the_documented_codes_and_change_nothing() {
 }
 
 #[test]
-fn the_number_of_locks_is_limited_and_all_can_end_at_once() {
+fn the_number_of_locks_is_limited_and_all_can_expire_in_one_entry() {
     let mut locks = Locks::default();
     // Names whose characters need the most bytes in JSON.
     let long = |number: u64| format!("{number:0>5}{}", "\0".repeat(251));

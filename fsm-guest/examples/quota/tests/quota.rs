@@ -86,7 +86,7 @@ fn an_expired_key_no_longer_counts() {
 }
 
 #[test]
-fn an_activation_counts_what_the_bundled_store_has_written() {
+fn an_activation_counts_keys_written_by_the_bundled_store_against_quotas() {
     let mut limited = Host::<LimitedStore>::new();
     assert_eq!(put(&mut limited, "quota/a/", "keys=1"), Ok(()));
     assert_eq!(put(&mut limited, "quota/b/", "keys=0"), Ok(()));

@@ -35,7 +35,7 @@ fn prefix(prefix: &str) -> RangeRequest {
 }
 
 #[test]
-fn a_revision_is_one_command_that_changed_something() {
+fn the_revision_increases_only_when_a_command_writes_or_deletes_a_key() {
     let mut store = Client::default();
     assert_eq!(store.put("a", "1"), 2);
     assert_eq!(store.put("a", "1"), 3, "an equal value counts");
@@ -62,7 +62,7 @@ fn compare_and_set_writes_only_if_the_revision_is_still_the_same() {
 }
 
 #[test]
-fn a_missing_key_has_no_value_and_its_numbers_are_zero() {
+fn comparisons_on_a_missing_key_fail_for_the_value_and_see_zero_for_other_fields() {
     let mut store = Client::default();
     for (result, operand, holds) in [
         (Equal, Operand::Value(Vec::new()), false),
@@ -124,7 +124,7 @@ fn a_transaction_that_is_refused_changes_nothing() {
 }
 
 #[test]
-fn a_transaction_writes_a_key_once() {
+fn a_transaction_that_writes_a_key_twice_is_refused() {
     let mut store = Client::default();
     let mut run = |success| {
         let response = store.txn(always(success));
@@ -169,7 +169,7 @@ fn a_transaction_has_at_most_128_operations_and_nested_ones_count() {
 }
 
 #[test]
-fn ranges_are_sorted_cut_and_filtered() {
+fn range_requests_apply_sort_order_limit_and_revision_filters() {
     let mut store = Client::default();
     for (key, value) in [("k/b", "3"), ("k/a", "1"), ("k/c", "2"), ("l", "0")] {
         store.put(key, value);
@@ -240,7 +240,7 @@ fn older_revisions_are_readable_until_they_are_compacted() {
 }
 
 #[test]
-fn changes_come_by_revision_with_what_was_before() {
+fn changes_are_grouped_by_revision_and_include_previous_values() {
     let mut store = Client::default();
     store.put("a", "1");
     let request = always(vec![put("b", "1"), delete("a", "")]);
@@ -286,7 +286,7 @@ fn a_lease_deletes_its_keys_when_its_time_is_over() {
 }
 
 #[test]
-fn numbers_can_be_added_to() {
+fn add_changes_an_integer_value_and_refuses_text_and_overflow() {
     let mut store = Client::default();
     let add = |store: &mut Client, key: &str, delta| {
         let key = key.into();
@@ -304,7 +304,7 @@ fn numbers_can_be_added_to() {
 }
 
 #[test]
-fn the_history_is_limited() {
+fn the_oldest_revisions_are_compacted_when_the_history_exceeds_its_limits() {
     let mut store = Client::default();
     store.limit_history(3, 1_000);
     for number in 0..10 {

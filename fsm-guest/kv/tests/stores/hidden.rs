@@ -41,7 +41,7 @@ fn finish_steps(client: &mut Client) {
 }
 
 #[test]
-fn a_large_delete_is_one_revision_and_takes_few_calls() {
+fn a_large_delete_is_one_revision_and_takes_few_storage_calls() {
     let revoke = Kind::Revoke(LeaseRevokeRequest { id: 7 });
     for kind in [revoke, Kind::DeleteRange(delete_request("k", "l"))] {
         let mut client = Client::default();
@@ -66,7 +66,7 @@ fn a_large_delete_is_one_revision_and_takes_few_calls() {
 }
 
 #[test]
-fn the_end_of_a_lease_skips_its_hidden_keys() {
+fn lease_expiry_skips_keys_that_are_already_lazily_deleted() {
     let mut client = Client::default();
     client.grant(7, 1).unwrap();
     fill(&mut client, 0..KEYS, 7);
@@ -82,7 +82,7 @@ fn the_end_of_a_lease_skips_its_hidden_keys() {
 }
 
 #[test]
-fn the_leases_of_hidden_keys_end_with_their_pairs() {
+fn the_leases_of_lazily_deleted_keys_cannot_be_renewed_and_are_removed_with_the_keys() {
     let mut client = Client::default();
     let put = |number| PutRequest {
         ttl: 10,
@@ -119,7 +119,7 @@ fn the_leases_of_hidden_keys_end_with_their_pairs() {
 }
 
 #[test]
-fn a_delete_does_not_grow_a_map_that_is_short_of_room() {
+fn a_range_delete_does_not_increase_storage_use_near_the_quota() {
     let mut client = Client::default();
     fill(&mut client, 0..KEYS, 0);
     let used = client.stored.map().usage().used_bytes;
@@ -150,7 +150,7 @@ fn random_command(client: &mut Client, random: &mut Random) {
 }
 
 #[test]
-fn hidden_keys_change_no_answer() {
+fn lazily_deleted_keys_do_not_affect_query_results() {
     let (mut client, mut random) = (Client::default(), Random::new(1));
     let mut rounds_with_revived = 0;
     client.limit_history(1, 1);

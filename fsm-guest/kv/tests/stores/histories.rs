@@ -80,7 +80,7 @@ fn every_revision_reads_as_it_was_until_it_is_compacted() {
 }
 
 #[test]
-fn changes_turn_one_state_into_the_next() {
+fn replaying_the_change_events_reproduces_the_current_state() {
     for seed in 0..20 {
         let (mut client, mut random) = (Client::default(), Random::new(seed));
         let mut state = State::new();
@@ -112,7 +112,7 @@ fn changes_turn_one_state_into_the_next() {
 }
 
 #[test]
-fn a_restored_store_continues_like_the_original() {
+fn a_restored_store_has_the_same_snapshot_and_next_expiry_as_the_original() {
     for seed in 0..20 {
         let (mut client, mut random) = (Client::default(), Random::new(seed));
         for round in 0..6 {

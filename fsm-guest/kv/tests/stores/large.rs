@@ -48,7 +48,7 @@ fn ttl(client: &Client, id: i64) -> i64 {
 }
 
 #[test]
-fn a_large_range_is_refused_as_a_whole_and_deleted_in_parts_that_spare_newer_keys() {
+fn an_oversized_range_delete_is_refused_and_deleting_in_parts_keeps_newer_keys() {
     let mut client = Client::default();
     fill(&mut client, 0);
     assert_eq!(client.run(delete_all(false)), Err(Refusal::TooManyDeletes));
@@ -77,7 +77,7 @@ fn a_large_range_is_refused_as_a_whole_and_deleted_in_parts_that_spare_newer_key
 }
 
 #[test]
-fn a_large_lease_expires_in_parts_and_lets_other_leases_go_first() {
+fn a_large_lease_expires_in_steps_without_blocking_the_expiry_of_other_leases() {
     let mut client = Client::default();
     client.grant(1, 1).unwrap();
     client.grant(2, 2).unwrap();
@@ -109,7 +109,7 @@ fn a_large_lease_expires_in_parts_and_lets_other_leases_go_first() {
 }
 
 #[test]
-fn a_large_lease_is_not_revoked_but_ended() {
+fn revoking_a_large_lease_is_refused_and_end_lease_deletes_its_keys_in_steps() {
     let mut client = Client::default();
     client.grant(1, 1_000).unwrap();
     fill(&mut client, 1);
@@ -127,7 +127,7 @@ fn a_large_lease_is_not_revoked_but_ended() {
 }
 
 #[test]
-fn previous_values_that_fit_into_no_answer_are_refused() {
+fn a_delete_or_watch_whose_previous_values_exceed_the_response_limit_is_refused() {
     let mut client = Client::default();
     let value = "v".repeat(1 << 20);
     for number in 0..61 {
@@ -141,7 +141,7 @@ fn previous_values_that_fit_into_no_answer_are_refused() {
 }
 
 #[test]
-fn no_lease_ends_early_when_a_paused_clock_goes_on() {
+fn no_lease_expires_early_when_a_paused_clock_resumes() {
     let mut client = Client::default();
     client.grant(1, 15).unwrap();
     client.put_with_lease("lock", "", 1).unwrap();
@@ -183,7 +183,7 @@ fn run_without_wake(client: &mut Client, index: u64, kind: Kind) {
 }
 
 #[test]
-fn a_pause_is_noticed_after_the_lease_that_caused_it_was_revoked() {
+fn an_activation_extends_leases_after_a_clock_pause_even_if_the_overdue_lease_is_revoked() {
     let mut client = Client::default();
     client.grant(1, 1).unwrap();
     client.grant(2, 15).unwrap();
@@ -196,7 +196,7 @@ fn a_pause_is_noticed_after_the_lease_that_caused_it_was_revoked() {
 }
 
 #[test]
-fn an_activation_during_work_in_steps_prolongs_leases_only_after_a_pause() {
+fn an_activation_during_background_deletion_extends_leases_only_after_a_clock_pause() {
     let end = Kind::EndLease(EndLease {
         id: 2,
         is_poll: false,

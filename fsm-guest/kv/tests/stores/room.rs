@@ -92,7 +92,7 @@ fn overwriting_a_key_never_fills_the_store() {
 
 #[test]
 #[ignore = "needs much time"]
-fn only_keys_fill_the_store_and_deleting_them_makes_room() {
+fn a_full_store_holds_almost_no_history_and_deleting_keys_frees_space() {
     for bytes in [0, 200, 17_000] {
         for is_one_by_one in [false, true] {
             let (mut node, mut keys) = (Node::new(QUOTA), 0);
@@ -116,7 +116,7 @@ fn only_keys_fill_the_store_and_deleting_them_makes_room() {
 }
 
 #[test]
-fn watches_keep_some_history_until_the_store_is_full() {
+fn a_nearly_full_store_keeps_a_minimum_history_for_watches() {
     let mut node = Node::new(QUOTA);
     for key in 0..850 {
         node.run(Command::put(format!("{key:05}"), vec![b'v'; 950]));
@@ -126,7 +126,7 @@ fn watches_keep_some_history_until_the_store_is_full() {
 }
 
 #[test]
-fn a_compaction_frees_what_the_newest_revision_has_deleted_at_any_fill_level() {
+fn a_compaction_frees_values_deleted_by_the_newest_revision_even_far_below_the_quota() {
     let mut node = Node::new(1_000 * QUOTA);
     for key in 0..100 {
         node.run(Command::put(key.to_string(), vec![b'v'; 17_000]));
@@ -155,7 +155,7 @@ fn a_compaction_frees_what_the_newest_revision_has_deleted_at_any_fill_level() {
 }
 
 #[test]
-fn a_map_that_is_full_of_history_gets_room_from_its_activation() {
+fn an_activation_frees_space_in_a_store_that_is_full_of_history() {
     let mut node = Node::full_of_history(400);
     let now = testing::context(node.index);
     node.host = node.host.activate::<StoredStore>(&now).unwrap();
@@ -164,7 +164,7 @@ fn a_map_that_is_full_of_history_gets_room_from_its_activation() {
 }
 
 #[test]
-fn a_wake_that_has_trapped_makes_room_in_smaller_steps() {
+fn background_cleanup_deletes_less_per_step_after_each_trap() {
     let deleted_after = |traps| {
         let mut node = Node::full_of_history(200);
         let (before, now) = (node.used(), testing::context(node.index + 1));

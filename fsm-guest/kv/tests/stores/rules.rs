@@ -57,7 +57,7 @@ fn store() -> Host<StoreWith<Fixed>> {
 }
 
 #[test]
-fn every_kind_of_write_is_checked_and_undone_as_a_whole() {
+fn every_kind_of_write_that_breaks_a_rule_is_refused_and_fully_rolled_back() {
     let mut store = store();
     let add = Add {
         key: KEY.to_vec(),
@@ -94,7 +94,7 @@ fn every_kind_of_write_is_checked_and_undone_as_a_whole() {
 }
 
 #[test]
-fn a_lease_expires_and_the_rules_are_told() {
+fn rules_are_notified_of_keys_deleted_by_lease_expiry() {
     let mut store = store();
     let steady_ms = store.wake_ms().expect("the end of the lease");
     store.tick(Context {

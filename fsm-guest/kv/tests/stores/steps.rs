@@ -77,7 +77,7 @@ fn history(client: &Client) -> u64 {
 }
 
 #[test]
-fn queued_writers_share_one_step_of_expiry_and_ticks_do_the_rest() {
+fn a_burst_of_writes_runs_one_full_expiry_step_and_ticks_expire_the_remaining_keys() {
     let mut client = overdue(4_000);
     for _ in 0..200 {
         client.now_ms += 1;
@@ -96,7 +96,7 @@ fn queued_writers_share_one_step_of_expiry_and_ticks_do_the_rest() {
 }
 
 #[test]
-fn refused_commands_get_small_steps() {
+fn repeated_refused_commands_run_only_small_expiry_steps() {
     let mut client = overdue(2_000);
     for _ in 0..20 {
         assert_eq!(
@@ -108,7 +108,7 @@ fn refused_commands_get_small_steps() {
 }
 
 #[test]
-fn expiry_keeps_up_with_writers_without_ticks() {
+fn without_ticks_writes_expire_at_least_as_many_keys_as_they_add() {
     let mut client = overdue(3_000);
     let mut leases = Vec::new();
     for round in 0..20 {
@@ -125,7 +125,7 @@ fn expiry_keeps_up_with_writers_without_ticks() {
 }
 
 #[test]
-fn watches_get_every_change_around_a_lease_that_exceeds_the_history() {
+fn watches_miss_no_change_when_a_lease_expiry_exceeds_the_history_limit() {
     let mut client = Client::default();
     client.limit_history(100, 10_000);
     client.grant(1, 1).unwrap();
@@ -145,7 +145,7 @@ fn watches_get_every_change_around_a_lease_that_exceeds_the_history() {
 }
 
 #[test]
-fn lower_limits_apply_at_once_even_after_a_large_delete() {
+fn a_lowered_history_limit_applies_at_once_even_after_a_large_delete() {
     let mut client = Client::default();
     fill(&mut client, 200, &PutRequest::default());
     client.delete_range("k", "l");
@@ -158,7 +158,7 @@ fn lower_limits_apply_at_once_even_after_a_large_delete() {
 }
 
 #[test]
-fn queued_writers_share_the_steps_that_delete_garbage() {
+fn a_burst_of_writes_does_a_bounded_amount_of_garbage_collection() {
     let mut client = Client::default();
     fill(&mut client, 3_000, &put_request("", &"v".repeat(300), 0));
     client.delete_range("k", "l");

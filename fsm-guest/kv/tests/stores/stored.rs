@@ -36,7 +36,7 @@ fn pairs(client: &Client) -> u64 {
 }
 
 #[test]
-fn a_put_and_a_get_take_few_calls() {
+fn a_put_and_a_get_take_few_storage_calls() {
     let mut client = Client::default();
     let put = |client: &mut Client| assert!(client.put("a", "1") > 0);
     assert_eq!(calls(&mut client, put), 6);
@@ -49,7 +49,7 @@ fn a_put_and_a_get_take_few_calls() {
 }
 
 #[test]
-fn a_piece_counts_more_keys_than_it_may_visit_if_it_is_allowed_to() {
+fn a_range_query_counts_beyond_max_visited_only_if_the_count_fits_max_counted() {
     let mut client = Client::default();
     fill(&mut client, 1, 0);
     let piece = |max_counted: u64| {
@@ -86,7 +86,7 @@ fn keys_are_listed_and_counted_without_their_values() {
 }
 
 #[test]
-fn many_keys_are_deleted_with_few_calls_for_each() {
+fn a_bulk_delete_takes_few_storage_calls_per_key() {
     let mut client = Client::default();
     fill(&mut client, 8, 0);
     assert!(calls(&mut client, delete_all) < MANY + MANY / 20);
@@ -100,7 +100,7 @@ fn many_keys_are_deleted_with_few_calls_for_each() {
 }
 
 #[test]
-fn garbage_is_deleted_in_steps_that_change_no_answer() {
+fn garbage_is_collected_in_steps_without_changing_the_visible_state() {
     let mut client = Client::default();
     fill(&mut client, 300, 0);
     delete_all(&mut client);
@@ -123,7 +123,7 @@ fn garbage_is_deleted_in_steps_that_change_no_answer() {
 }
 
 #[test]
-fn large_values_take_the_numbers_of_discarded_ones() {
+fn large_values_reuse_the_ids_of_discarded_values() {
     let mut client = Client::default();
     client.limit_history(10, 1 << 20);
     let (mut rng, mut values) = (Random::new(1), BTreeMap::new());
@@ -168,7 +168,7 @@ impl StoredMachine for Later {
 }
 
 #[test]
-fn another_layout_is_not_adopted() {
+fn activation_on_a_newer_storage_layout_is_refused() {
     let adopted = Host::<Later>::new().activate::<StoredStore>(&testing::context(1));
     assert_eq!(adopted.unwrap_err().code, failure::FOREIGN_SNAPSHOT);
 }

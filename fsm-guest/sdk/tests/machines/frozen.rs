@@ -83,7 +83,7 @@ fn count_commands<const FROZEN: bool>(seed: u64) -> u64 {
 }
 
 #[test]
-fn a_correct_snapshot_passes() {
+fn a_snapshot_isolated_from_the_live_state_passes_the_replication_check() {
     for seed in 0..10 {
         assert_eq!(count_commands::<true>(seed), 1000);
     }

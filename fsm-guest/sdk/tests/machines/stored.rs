@@ -78,7 +78,7 @@ fn a_failure_or_a_panic_undoes_writes_events_and_the_wake_time() {
 }
 
 #[test]
-fn wake_has_three_attempts_and_outlasts_a_refused_command() {
+fn a_trapping_wake_is_tried_three_times_and_its_writes_survive_a_refused_command() {
     let mut host = Host::<Words>::new();
     host.apply(at(1), "+trap1 +trap2 @5");
     assert_eq!(host.tick(at(4)), []);

@@ -83,7 +83,7 @@ fn alarm_at_5() -> Alarms<false> {
 }
 
 #[test]
-fn what_is_due_runs_before_a_command_of_that_time() {
+fn due_timers_run_before_a_command_with_the_same_or_a_later_time() {
     let mut alarms = alarm_at_5();
     let early = apply(&mut alarms, context(4), "8");
     assert_eq!(early.response, Ok(b"0".to_vec()));
@@ -98,7 +98,7 @@ fn what_is_due_runs_before_a_command_of_that_time() {
 }
 
 #[test]
-fn a_tick_runs_what_is_due_without_a_command() {
+fn a_tick_runs_due_timers_without_a_command() {
     let mut alarms = alarm_at_5();
     for (index, events) in [(4, vec![]), (5, vec![event("rang", 5)]), (6, vec![])] {
         let tick = apply(&mut alarms, context(index), "");
@@ -109,7 +109,7 @@ fn a_tick_runs_what_is_due_without_a_command() {
 }
 
 #[test]
-fn a_refused_command_keeps_what_was_due_and_its_events() {
+fn a_refused_command_does_not_undo_due_timers_or_their_events() {
     let mut alarms = alarm_at_5();
     let refused = apply(&mut alarms, context(5), "5");
     assert_eq!(
@@ -132,12 +132,12 @@ fn run<const FAULT: bool>() -> Alarms<FAULT> {
 }
 
 #[test]
-fn nodes_with_timers_agree() {
+fn replicas_of_a_machine_with_timers_reach_the_same_state() {
     assert!(run::<false>().rung > 300);
 }
 
 #[test]
 #[should_panic(expected = "after snapshots and restarts")]
-fn a_timer_that_a_restored_state_does_not_know_is_detected() {
+fn a_timer_that_is_lost_in_a_snapshot_restore_is_detected() {
     let _ = run::<true>();
 }

@@ -60,7 +60,7 @@ fn apply(command: &str) -> Result<String> {
 }
 
 #[test]
-fn arguments_are_the_fields_of_one_object() {
+fn call_arguments_are_parsed_from_the_fields_of_one_json_object() {
     let send = r#"{"send":{"weight":5,"type":"card","to":{"city":"Bern"}}}"#;
     assert_eq!(apply(send).unwrap(), r#""5 card Bern""#);
     for rest in [r#""rest""#, r#"{"rest":{}}"#, r#"{"rest":null}"#] {
@@ -73,7 +73,7 @@ fn arguments_are_the_fields_of_one_object() {
 }
 
 #[test]
-fn a_wrong_name_or_argument_gets_the_right_ones() {
+fn the_error_for_a_wrong_command_or_argument_lists_the_valid_names() {
     let refuses = |command, reason, right| {
         let Failure { code, message } = apply(command).unwrap_err();
         assert!(code == MALFORMED && message.ends_with(right), "{message}");
@@ -103,7 +103,7 @@ fn a_wrong_name_or_argument_gets_the_right_ones() {
 }
 
 #[test]
-fn no_message_traps() {
+fn a_corrupted_command_never_causes_a_trap() {
     let (mut test, mut random) = (Test::<Post>::new(), Random::new(1));
     for _ in 0..3_000 {
         let mut command = br#"{"send":{"weight":5,"type":"\u00e9","to":{"city":"Bern"}}}"#.to_vec();
@@ -142,7 +142,7 @@ fn the_schema_has_types_and_documentation() {
 }
 
 #[test]
-fn changed_commands_only_warn() {
+fn incompatible_command_changes_give_warnings_but_do_not_block_the_activation() {
     let changed = Test::<Post>::new().activate::<Changed>().unwrap();
     let expected = [
         "the command rest is removed",

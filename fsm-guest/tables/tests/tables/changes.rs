@@ -45,7 +45,7 @@ version!(bare { #[key] pub id: u32 });
 version!(defaulted { #[key] pub id: u32, #[serde(default)] pub count: u16 });
 
 #[test]
-fn a_removed_field_keeps_its_values_and_returns_if_all_rows_have_it_or_with_a_default() {
+fn a_removed_field_keeps_its_values_and_can_be_re_added_if_in_all_rows_or_defaulted() {
     let mut test = base().activate::<bare::V>().unwrap();
     assert_eq!(
         test.schema()["way_back"],
@@ -74,7 +74,7 @@ version!(two { #[key] pub id: u32, pub state: State } #[data] #[derive(Debug, De
 version!(three { #[key] pub id: u32, pub state: State } #[data] #[derive(Debug, Default, Clone, PartialEq)] pub enum State { Off, /** Documented. */ #[default] On, Dim(u16) });
 
 #[test]
-fn a_wider_type_is_automatic_and_the_rows_decide_the_way_back() {
+fn widening_a_type_needs_no_conversion_and_rollback_requires_all_rows_to_fit() {
     let mut wide = base().activate::<wider::V>().unwrap();
     assert_eq!(
         wide.read(|db| db.get(3)),
@@ -137,7 +137,7 @@ fn a_new_variant_blocks_a_rollback_only_while_a_row_has_it() {
 }
 
 #[test]
-fn the_plan_knows_that_an_older_sdk_compares_only_types() {
+fn the_plan_warns_that_a_type_change_blocks_rollback_to_a_module_of_an_older_sdk() {
     let mut test = base();
     let mut schema = own_value(&mut test, "schema");
     schema.as_object_mut().unwrap().remove("way_back").unwrap();
@@ -158,7 +158,7 @@ with_lines!(noted_lines, pub y: Option<String>);
 with_lines!(counted_lines, #[serde(default = "seven")] pub y: u8);
 
 #[test]
-fn a_nested_field_can_go_while_it_has_its_default_and_leaves_nothing_behind() {
+fn a_nested_field_can_be_removed_only_while_all_its_values_are_the_default() {
     let mut test = Test::<noted_lines::V>::new();
     let row = |y: Option<&str>| noted_lines::Item {
         id: 1,
@@ -208,7 +208,7 @@ fn a_new_timer_runs_for_the_stored_rows() {
 }
 
 #[test]
-fn duplicates_refuse_a_unique_index_whether_it_is_new_or_not() {
+fn a_new_or_existing_index_cannot_become_unique_while_rows_have_duplicates() {
     let reason = "items.count cannot be unique: several rows have [5]";
     assert_eq!(refusal::<unique::V>(&base()), reason);
     let mut test = base().activate::<indexed::V>().unwrap();
@@ -237,7 +237,7 @@ version!(required { #[key] pub id: u32, pub at: Vec<At> } #[data] #[derive(Debug
 version!(floating { #[key] pub id: u32, pub count: u16, pub at: Option<At> } #[data] #[derive(Debug, Clone, PartialEq)] pub struct At { x: f64 });
 
 #[test]
-fn what_would_misread_rows_is_refused_with_all_reasons() {
+fn a_schema_change_that_would_misread_rows_is_refused_with_all_reasons() {
     let all = refusal::<misread::V>(&base().activate::<more::V>().unwrap());
     for reason in [
         "items.count is stored as `u16`, which `string` does not read",
@@ -276,7 +276,7 @@ version!(without_from (version = 2) { #[key] pub id: u32, pub count: String });
 version!(third (version = 3) { #[key] pub id: u32, pub count: String });
 
 #[test]
-fn a_function_converts_rows_and_there_is_no_way_back() {
+fn a_conversion_function_migrates_rows_and_blocks_rollback() {
     let test = base()
         .activate::<indexed::V>()
         .unwrap()
@@ -303,7 +303,7 @@ version!(rekeyed { #[key] pub id: u32, #[key] pub count: u16 });
 version!(retyped { #[key] pub id: String, pub count: u16 });
 
 #[test]
-fn another_key_is_refused() {
+fn changing_the_primary_key_of_a_table_is_refused() {
     for reason in [
         refusal::<rekeyed::V>(&base()),
         refusal::<retyped::V>(&base()),

@@ -49,7 +49,7 @@ fn jobs(test: &mut Test<impl rkv_tables::Service>) -> Value {
 }
 
 #[test]
-fn the_plan_names_the_row_of_a_lost_or_changed_value_once() {
+fn the_plan_names_a_row_that_would_lose_a_value_and_asks_for_confirmation_only_once() {
     assert_eq!(objection::<strict::V>(&with_rows(2, "c@d")), "");
     for email in ["lost", "Changed@b"] {
         let asked = with_rows(2, email).activate::<strict::V>().unwrap();
@@ -63,7 +63,7 @@ fn the_plan_names_the_row_of_a_lost_or_changed_value_once() {
 }
 
 #[test]
-fn a_job_checks_a_large_table_and_stops_at_a_lost_value() {
+fn the_check_job_of_a_large_table_fails_at_a_row_that_would_lose_a_value() {
     let mut test = with_rows(LAST, "lost").activate::<strict::V>().unwrap();
     assert_eq!(questions(&test), "");
     assert_eq!(jobs(&mut test)[0]["state"], "failed");
@@ -83,7 +83,7 @@ fn a_job_checks_a_large_table_and_stops_at_a_lost_value() {
 }
 
 #[test]
-fn the_conversion_of_a_large_table_stops_at_a_lost_value() {
+fn the_conversion_job_of_a_large_table_fails_at_a_row_that_would_lose_a_value() {
     let mut test = with_rows(LAST, "lost").activate::<converted::V>().unwrap();
     assert_eq!(questions(&test), "");
     assert_eq!(jobs(&mut test)[0]["state"], "failed");
@@ -107,7 +107,7 @@ fn a_call_does_not_convert_a_part_of_a_row() {
 }
 
 #[test]
-fn a_table_of_guaranteed_types_needs_no_job() {
+fn reactivating_a_large_table_of_types_known_to_be_lossless_starts_no_check_job() {
     version!(plain { #[key] pub id: u32, pub lines: Vec<Line>, pub any: std::collections::BTreeMap<String, Value> }
         #[data] #[derive(Debug, Clone, PartialEq)]
         #[serde(tag = "kind")]

@@ -67,7 +67,7 @@ fn indexed_fields_are_converted_in_every_row() {
 }
 
 #[test]
-fn a_wrong_name_in_the_old_type_is_refused_and_unread_fields_are_announced() {
+fn an_unknown_field_in_the_old_type_is_refused_and_unread_fields_are_reported_as_lost() {
     version!(forgetful (version = 2, from = Old) { #[key] pub id: u32 }
         #[data] pub struct Old { id: u32, amount: u32 }
         conversion!(|old| Self { id: old.id });
@@ -80,7 +80,7 @@ fn a_wrong_name_in_the_old_type_is_refused_and_unread_fields_are_announced() {
 
 #[test]
 #[ignore = "needs much time"]
-fn a_conversion_never_makes_duplicates_or_moves_a_row_unnoticed() {
+fn a_conversion_that_duplicates_a_unique_value_or_changes_a_key_is_refused_or_fails() {
     assert_eq!(
         refusal::<merging::V>(&table(0)),
         "items.code cannot be unique: several rows have [0]"
@@ -113,7 +113,7 @@ fn a_conversion_never_makes_duplicates_or_moves_a_row_unnoticed() {
 
 #[test]
 #[ignore = "needs much time"]
-fn a_field_that_a_second_module_no_longer_converts_is_announced() {
+fn a_field_dropped_by_a_replacement_conversion_is_reported_as_lost_once() {
     version!(second (version = 2, from = Old) { #[key] pub id: u32, #[index] pub amount: u32, #[unique] pub code: Option<u32> }
         #[data] pub struct Old { id: u32, amount: u32, code: Option<u32> }
         conversion!(|Old { id, amount, code }| Self { id, amount, code });
@@ -172,7 +172,7 @@ fn an_operator_finds_and_fixes_the_rows_whose_conversion_panics() {
 }
 
 #[test]
-fn an_old_row_of_an_operator_loses_no_nested_field() {
+fn an_operator_put_of_an_old_version_row_with_an_unknown_nested_field_is_refused() {
     version!(nested (version = 2, from = Old) { #[key] pub id: u32, pub shelf: u8 }
         #[data] pub struct Old { id: u32, place: Place }
         #[data] pub struct Place { shelf: u8 }

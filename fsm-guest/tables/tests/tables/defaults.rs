@@ -28,7 +28,7 @@ skipping!(five, 5);
 skipping!(seven, 7);
 
 #[test]
-fn a_default_that_is_not_stored_cannot_change() {
+fn changing_the_default_of_a_field_omitted_from_stored_rows_is_refused() {
     let test = Test::<five::V>::new().activate::<five::V>().unwrap();
     refusal::<seven::V>(&test)
         .assert_starts_with("in items.limits, `days` would read as 7 instead of 5");
@@ -58,7 +58,7 @@ in_variant!(renamed_plan, Tariff, default,);
 in_variant!(renamed_with_week, Tariff, default = "week",);
 
 #[test]
-fn a_default_that_is_not_stored_is_followed_through_other_types() {
+fn a_changed_default_of_an_omitted_field_is_detected_across_type_changes_and_renames() {
     let reason = refusal::<optional::V>(&Test::<five::V>::new());
     reason.assert_contains("`days` would read as null instead of 5");
     let test = Test::<plan::V>::new()
@@ -93,7 +93,7 @@ retrying!(thrice_in_full, 3);
 retrying!(twice, 2);
 
 #[test]
-fn a_field_may_stop_being_skipped_and_a_tuple_keeps_its_default() {
+fn a_field_may_stop_being_skipped_but_the_default_of_a_tuple_field_cannot_change() {
     let test = Test::<thrice::V>::new()
         .activate::<thrice_in_full::V>()
         .unwrap();
@@ -136,7 +136,7 @@ pair!(pair_with_week, default = "week");
 pair!(required_pair,);
 
 #[test]
-fn a_tuple_keeps_its_default_when_it_is_no_longer_skipped() {
+fn the_default_of_a_tuple_field_cannot_change_even_when_no_longer_skipped() {
     let test = Test::<required_pair::V>::new()
         .activate::<short_pair::V>()
         .unwrap();
@@ -155,7 +155,7 @@ version!(ranges { #[key] pub id: u32, pub range: Range }
 );
 
 #[test]
-fn only_the_last_field_of_a_tuple_is_skipped() {
+fn a_tuple_with_none_in_its_first_or_last_field_round_trips() {
     let mut test = Test::<ranges::V>::new();
     for range in [ranges::Range(None, Some(5)), ranges::Range(Some(5), None)] {
         let row = ranges::Item { id: 1, range };
@@ -212,7 +212,7 @@ mod as_unit {
 }
 
 #[test]
-fn defaults_are_checked_in_generic_types_and_with_other_serializers() {
+fn a_changed_default_is_refused_in_generic_types_and_with_custom_serializers() {
     let test = Test::<generic::V>::new().activate::<generic::V>().unwrap();
     refusal::<generic_with_days::V>(&test).assert_contains("`days` would read as 7 instead of 5");
     refusal::<generic_with_weeks::V>(&test).assert_contains("`weeks` would read as 7 instead of 5");
@@ -239,7 +239,7 @@ uncomputable!(opaque_with_mark, 2, default);
 uncomputable!(opaque_with_value, 1, default = "one::<T>");
 
 #[test]
-fn a_default_without_json_is_checked_or_not_skipped() {
+fn a_default_with_no_json_form_round_trips_and_cannot_be_changed() {
     let mut test = Test::<opaque::V>::new().activate::<opaque::V>().unwrap();
     let limits = Some(opaque::Limits {
         least: 7,

@@ -44,7 +44,7 @@ fn call(caller: &str, message: &str) -> Result<Value, u32> {
 }
 
 #[test]
-fn the_module_checks_who_may_call() {
+fn end_users_and_visitors_can_call_only_the_commands_that_allow_them() {
     let message = |name: &str| format!(r#"{{"{name}":{{}},"$claims":{{"a":1}}}}"#);
     let (ann, visitor) = ("\0user:app:ann", "\0visitor:1");
     for name in ["mine", "open"] {
@@ -70,7 +70,7 @@ fn the_module_checks_who_may_call() {
 }
 
 #[test]
-fn only_the_author_adds_data_to_a_refusal() {
+fn refusal_data_survives_truncation_and_cannot_be_injected_through_the_message() {
     let long = refuse_with::<()>(10, "é\u{1e}".repeat(2_000), &json!({"seat": "A1"})).unwrap_err();
     assert!(long.message.len() <= 1_000);
     assert_eq!(text_and_data(&long).1, Some(r#"{"seat":"A1"}"#));
@@ -81,7 +81,7 @@ fn only_the_author_adds_data_to_a_refusal() {
 }
 
 #[test]
-fn a_page_keeps_its_end_until_it_has_doubled() {
+fn a_page_with_an_end_cursor_grows_to_twice_its_limit_before_splitting() {
     for is_backwards in [false, true] {
         let mut test = Test::<Notes>::new();
         let id = |place: u32| if is_backwards { 100 - place } else { place };

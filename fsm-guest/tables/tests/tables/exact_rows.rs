@@ -20,7 +20,7 @@ struct Scalars {
 }
 
 #[test]
-fn a_row_of_scalars_is_read_back_exactly_without_the_check() {
+fn a_row_of_scalars_skips_the_read_back_check_and_round_trips_exactly() {
     const { assert!(Scalars::IS_EXACT) };
     let times = ["0000-01-01T00:00:00Z", "9999-12-31T23:59:59.999Z"];
     for (id, count, bytes) in [(i128::MIN, u128::MAX, 0), (i128::MAX, 0, 256)] {
@@ -39,7 +39,7 @@ fn a_row_of_scalars_is_read_back_exactly_without_the_check() {
 }
 
 #[test]
-fn other_types_and_hidden_attributes_keep_the_check() {
+fn nested_options_cfg_attr_and_shadowed_type_names_keep_the_read_back_check() {
     #[table(items)]
     struct Nested {
         #[key]

@@ -71,7 +71,7 @@ fn filtered_pages_are_full_and_have_no_gaps() {
 }
 
 #[test]
-fn a_list_has_one_entry_for_each_distinct_item() {
+fn an_index_on_a_list_has_one_entry_for_each_distinct_item() {
     let mut test = filled::<plain::V>();
     assert_eq!(ids(&test, plain::Item::BY_TAGS, "b"), Ok(vec![1, 2]));
     assert_eq!(ids(&test, plain::Item::BY_TAGS, ()), Ok(vec![1, 1, 2]));
@@ -82,7 +82,7 @@ fn a_list_has_one_entry_for_each_distinct_item() {
 }
 
 #[test]
-fn nulls_are_turned_on_and_off_between_versions() {
+fn indexing_of_nulls_can_be_turned_on_and_off_between_versions() {
     let lacks_nulls = |test: &Test<plain::V>| {
         ids(test, plain::Item::BY_OWNER, None).assert_refused_with(MALFORMED, "`#[index(nulls)]`");
         assert_eq!(ids(test, plain::Item::BY_OWNER, ()), Ok(vec![1, 3]));
@@ -105,7 +105,7 @@ fn nulls_are_turned_on_and_off_between_versions() {
 }
 
 #[test]
-fn a_composite_index_has_nulls_and_a_list() {
+fn a_composite_index_finds_rows_by_null_values_and_list_items() {
     let test = filled::<bare::V>().activate::<composite::V>().unwrap();
     let index = || composite::Item::BY_BOTH;
     assert_eq!(ids(&test, index(), ()), Ok(vec![2, 3, 1, 1]));
@@ -115,7 +115,7 @@ fn a_composite_index_has_nulls_and_a_list() {
 }
 
 #[test]
-fn a_unique_item_belongs_to_one_row_and_null_to_any() {
+fn a_unique_list_index_refuses_an_item_of_another_row_but_allows_many_nulls() {
     let mut test = Test::<unique::V>::new();
     let rows = json!([{"id": 1, "tags": ["a", "b", "a"]}, {"id": 2, "tags": []}, {"id": 3}]);
     let checked = test.check_put("items", rows.clone());
@@ -139,7 +139,7 @@ fn a_unique_item_belongs_to_one_row_and_null_to_any() {
 }
 
 #[test]
-fn a_job_builds_such_indexes_while_rows_change() {
+fn a_job_builds_list_and_null_indexes_correctly_while_rows_change() {
     let row = |id| bare::Item {
         id,
         owner: None,

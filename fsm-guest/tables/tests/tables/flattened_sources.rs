@@ -58,7 +58,7 @@ fn a_generic_type_gets_the_bounds_that_serde_infers() {
 }
 
 #[test]
-fn a_serializer_of_the_author_does_not_get_a_skipped_none() {
+fn a_custom_serializer_is_not_called_for_a_skipped_none() {
     fn write<S: Serializer>(name: &Option<Name>, to: S) -> Result<S::Ok, S::Error> {
         name.as_ref().expect("`None` is skipped").serialize(to)
     }
@@ -108,7 +108,7 @@ fn the_key_of_a_flattened_map_can_be_borrowed() {
 }
 
 #[test]
-fn a_flattened_map_can_be_none_and_have_a_name_of_an_absent_option() {
+fn a_flattened_map_can_be_none_or_have_a_key_named_like_a_field_of_an_absent_option() {
     version!(open { #[key] pub id: u8, pub all: Vec<Open> }
         #[data] #[derive(Debug, Clone, PartialEq)]
         pub struct Open { #[serde(flatten)] pub pay: Option<Pay>, #[serde(flatten)] pub rest: Option<BTreeMap<String, u8>> }
@@ -126,7 +126,7 @@ fn a_flattened_map_can_be_none_and_have_a_name_of_an_absent_option() {
 }
 
 #[test]
-fn an_alias_does_not_hide_a_misspelled_argument() {
+fn a_misspelled_argument_is_refused_even_when_another_argument_uses_an_alias() {
     #[derive(Serialize, Deserialize, rkv_tables::schemars::JsonSchema)]
     struct Plain {
         #[serde(alias = "from")]

@@ -207,7 +207,7 @@ fn history(seed: u64, ids: u32, steps: u64) -> [u32; 3] {
 }
 
 #[test]
-fn no_accepted_change_of_a_small_table_misreads_a_value() {
+fn random_accepted_schema_changes_of_a_small_table_never_misread_a_value() {
     let counts: Vec<_> = (0..20).map(|seed| history(seed, 40, 30)).collect();
     let sum = |at: usize| counts.iter().map(|count| count[at]).sum::<u32>();
     assert!(sum(0) > 150 && sum(2) > 150, "{counts:?}");
@@ -215,7 +215,7 @@ fn no_accepted_change_of_a_small_table_misreads_a_value() {
 
 #[test]
 #[ignore = "needs much time"]
-fn nor_does_one_during_jobs() {
+fn random_accepted_schema_changes_during_background_jobs_never_misread_a_value() {
     let counts: Vec<_> = (0..2).map(|seed| history(seed, LARGE, 18)).collect();
     assert!(counts.iter().all(|count| count[1] >= 3), "{counts:?}");
 }

@@ -71,7 +71,7 @@ converted!(third, 3, ROWS);
 version!(hasty (version = 2) { #[key] pub id: u32, pub text: String });
 
 #[test]
-fn a_conversion_that_traps_waits_for_a_module_that_mends_it() {
+fn a_conversion_job_that_traps_pauses_until_a_fixed_module_is_activated() {
     let mut test = large().activate::<faulty::V>().unwrap();
     let last = faulty::Item {
         id: 9_999,

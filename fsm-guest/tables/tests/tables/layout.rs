@@ -35,7 +35,7 @@ fn rows() -> [stock::Item; 2] {
 }
 
 #[test]
-fn rows_and_entries_have_the_published_bytes() {
+fn rows_and_index_entries_are_stored_in_the_published_byte_format() {
     let mut test = stock::V::with_rows(rows());
     let map = test.host().map();
     let pairs: Vec<_> = map.scan(Span::prefix([0x15])).collect();
@@ -52,7 +52,7 @@ fn rows_and_entries_have_the_published_bytes() {
 }
 
 #[test]
-fn a_map_of_format_6_is_adopted_without_a_change() {
+fn data_stored_in_format_6_is_readable_without_a_migration() {
     let mut test = Test::<stock::V>::new();
     let own: [(&[u8], &str); 2] = [
         (b"\x14\x02catalog\0", CATALOG),

@@ -51,7 +51,7 @@ fn faults(test: &mut Test<Club>) -> Vec<String> {
 }
 
 #[test]
-fn rows_are_checked_and_keep_indexes_and_timers_right() {
+fn an_operator_put_validates_rows_and_updates_indexes_and_timers() {
     let mut test = club();
     let mut refuses = |row: Value, code, reason| {
         let rows = json!([{"id": 9, "name": "undone"}, row]);
@@ -102,7 +102,7 @@ fn a_row_with_a_tag_is_written_only_if_the_stored_row_has_that_tag() {
 }
 
 #[test]
-fn a_client_cannot_send_them() {
+fn a_client_cannot_send_operator_commands() {
     let command = json!({"delete": {"table": "users", "key": "1501"}});
     let message = club().apply(command).unwrap_err().message;
     message.assert_starts_with("there is no command `delete`");
@@ -135,7 +135,7 @@ fn a_row_that_cannot_be_read_is_found_replaced_and_deleted() {
 }
 
 #[test]
-fn a_wrong_index_is_found_and_rebuilt() {
+fn a_corrupt_index_is_detected_and_repaired_by_a_rebuild() {
     let mut test = club();
     tamper(&mut test, b"\x15\x02\x02ann\0\x15\x01", None);
     tamper(&mut test, b"\x15\x02\x02cy\0\x15\x02", Some(""));
@@ -202,7 +202,7 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
 }
 
 #[test]
-fn an_import_is_ended_only_on_purpose_and_then_cannot_write() {
+fn a_running_import_blocks_other_imports_and_cannot_write_once_ended_by_resume() {
     let mut test = club();
     let batch = json!({"put": {"table": "users", "import": 1, "rows": []}});
     test.begin_import(&["users"], false).unwrap();
@@ -217,7 +217,7 @@ fn an_import_is_ended_only_on_purpose_and_then_cannot_write() {
 }
 
 #[test]
-fn a_check_counts_the_entries_that_an_existing_row_gains() {
+fn a_put_check_counts_new_index_entries_of_an_existing_row_as_growth() {
     let mut test = club();
     let rows = json!([{"id": 1, "name": "ann", "until": 90_000}]);
     let used = test.used_bytes();
@@ -228,7 +228,7 @@ fn a_check_counts_the_entries_that_an_existing_row_gains() {
 }
 
 #[test]
-fn a_field_that_occurs_twice_is_refused_unless_both_are_stored() {
+fn a_duplicate_json_field_is_refused_except_inside_a_raw_value() {
     #[table(notes)]
     struct Note {
         #[key]
@@ -267,7 +267,7 @@ fn a_field_that_occurs_twice_is_refused_unless_both_are_stored() {
 }
 
 #[test]
-fn a_counter_is_lowered_only_on_purpose() {
+fn lowering_a_counter_is_refused_without_the_lowers_flag() {
     let mut test = club();
     let counter = |last, lowers| json!({"counter": {"last": last, "lowers": lowers}});
     test.operate(counter(50, false)).unwrap();
@@ -279,7 +279,7 @@ fn a_counter_is_lowered_only_on_purpose() {
 }
 
 #[test]
-fn only_the_same_rows_repeat_an_import() {
+fn a_running_import_can_be_restarted_only_from_the_same_source_or_with_replace() {
     let mut test = club();
     let begin = |source, replace| json!({"begin_import": {"tables": ["users"], "replace": replace, "source": source}});
     test.operate(begin("first", false)).unwrap();

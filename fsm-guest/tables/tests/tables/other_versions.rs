@@ -87,7 +87,7 @@ fn an_import_checks_the_type_of_a_field_of_another_version() {
 }
 
 #[test]
-fn an_activation_reads_the_values_that_were_imported_without_their_type() {
+fn an_activation_validates_values_imported_while_their_field_was_undeclared() {
     version!(with { #[key] pub id: u32, pub counts: Option<std::collections::BTreeMap<u8, u8>> });
     version!(without { #[key] pub id: u32 });
     let with_last = |id: u32| {

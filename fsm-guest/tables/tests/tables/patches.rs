@@ -48,7 +48,7 @@ fn auction() -> Test<Auction> {
 }
 
 #[test]
-fn an_omitted_field_stays_and_null_clears_one() {
+fn a_patch_keeps_omitted_fields_and_clears_fields_set_to_null() {
     let (mut test, mut expected) = (auction(), lot(1, "vase"));
     for (field, value) in [
         ("title", json!("urn")),
@@ -97,7 +97,7 @@ fn a_command_sees_which_fields_are_given() {
 }
 
 #[test]
-fn the_schema_requires_no_field_and_has_no_default() {
+fn the_schema_of_a_patch_has_no_required_fields_or_defaults() {
     let schema = auction().schema();
     let changes = &schema["commands"]["edit"]["arguments"]["properties"]["changes"];
     assert_eq!(changes["properties"]["price"]["type"], "integer");

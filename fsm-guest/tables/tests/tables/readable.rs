@@ -98,7 +98,7 @@ version!(wide_map { #[key] pub id: u32, pub counts: BTreeMap<u64, u8> });
 version!(narrow_map { #[key] pub id: u32, pub counts: BTreeMap<u8, u8> });
 
 #[test]
-fn a_type_with_the_same_schema_must_read_all_rows() {
+fn a_stricter_type_with_the_same_json_schema_is_refused_unless_all_rows_are_verified() {
     let test = text_key::V::with_json([json!({"email": "A@x"})]);
     assert!(refusal::<email_key::V>(&test).ends_with(r#"its key is read as ["a@x"]"#));
     for (rows, reason) in [
@@ -128,7 +128,7 @@ version!(fixed { #[key] pub id: u32, pub tags: HashSet<u32>, pub meta: Meta }
 );
 
 #[test]
-fn a_set_may_change_its_order_but_a_map_cannot_become_a_struct() {
+fn a_map_field_cannot_become_a_struct() {
     let test = free::V::with_json([json!({"id": 0, "tags": Vec::from_iter(0..50), "meta": {}})]);
     refusal::<fixed::V>(&test).assert_starts_with("items.meta is stored as");
 }
@@ -144,7 +144,7 @@ nested!(loose_inside, String);
 nested!(strict_inside, Email);
 
 #[test]
-fn a_stricter_type_is_noticed_in_a_nested_struct() {
+fn a_stricter_type_in_a_nested_struct_is_checked_against_stored_rows() {
     let with_last = |last: u32| {
         let email = |id| if id == last { "ann" } else { "a@x" };
         let row = |id| json!({"id": id, "contacts": [{"email": email(id)}]});
@@ -163,7 +163,7 @@ version!(unchecked { #[key] pub id: u32, pub email: Email }
 version!(checked { #[key] pub id: u32, pub email: Email });
 
 #[test]
-fn a_newtype_that_gains_a_check_is_a_stricter_type() {
+fn a_newtype_that_gains_validation_is_checked_against_stored_rows() {
     let row = |id| json!({"id": id, "email": if id < 2_000 { "a@x" } else { "ann" }});
     let test = unchecked::V::with_json((0..=2_000).map(row));
     refusal::<checked::V>(&test).assert_starts_with("the row [2000] of items cannot be read");
@@ -202,7 +202,7 @@ version!(ambiguous {
 );
 
 #[test]
-fn a_value_with_the_json_of_another_value_is_refused() {
+fn writing_a_value_whose_json_would_deserialize_as_another_value_is_refused() {
     use ambiguous::{Either, Item, Kind, Name, Place};
     fn home(is_home: bool) -> Option<Place> {
         let street = String::new();
@@ -256,7 +256,7 @@ version!(double(version = 2, from = single::Item) { #[key] pub id: u32, pub limi
 );
 
 #[test]
-fn a_conversion_cannot_give_a_value_with_the_json_of_another_value() {
+fn a_conversion_to_a_value_whose_json_would_deserialize_as_another_value_is_refused() {
     let test = single::V::with_rows([single::Item::default()]);
     refusal::<double::V>(&test).assert_contains("has the JSON of another value");
 }
@@ -278,7 +278,7 @@ colors!(three_colors: Green, Blue);
 colors!(one_color:);
 
 #[test]
-fn a_documented_enum_keeps_the_variants_that_may_be_map_keys() {
+fn removing_a_variant_of_a_doc_commented_enum_used_as_a_map_key_is_refused() {
     let row = |id| two_colors::Item {
         id,
         stock: (id == 10_000).then(|| [(two_colors::Color::Green, 1)].into()),
@@ -315,7 +315,7 @@ fn a_refusal_says_how_the_types_of_collections_differ() {
 }
 
 #[test]
-fn a_refusal_counts_the_reasons_that_do_not_fit() {
+fn a_truncated_refusal_says_how_many_reasons_are_omitted() {
     version!(narrow { #[key] pub id: u32 });
     version!(wide {
         #[key] pub id: u32, pub a: u8, pub b: u8, pub c: u8, pub d: u8, pub e: u8, pub f: u8, pub g: u8, pub h: u8, pub i: u8, pub j: u8,

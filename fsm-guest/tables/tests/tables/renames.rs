@@ -24,7 +24,7 @@ fn old() -> Test<old::V> {
 }
 
 #[test]
-fn a_renamed_field_keeps_its_values_and_its_index_in_both_directions() {
+fn a_renamed_field_keeps_its_values_and_index_through_activation_and_rollback() {
     let mut test = old().activate::<new::V>().unwrap();
     let schema = test.schema();
     assert_eq!(schema["changes"], json!([]));
@@ -68,7 +68,7 @@ renamed_table!(declared, articles, alias = items);
 renamed_table!(undeclared, articles);
 
 #[test]
-fn a_renamed_table_must_be_declared() {
+fn renaming_a_table_with_rows_requires_an_alias() {
     let test = old().activate::<declared::V>().unwrap();
     assert_eq!(test.read(|db| db.range::<declared::Article>(..).count()), 1);
     assert_eq!(
@@ -115,7 +115,7 @@ mod second_rename {
 }
 
 #[test]
-fn one_name_never_stands_for_two_tables() {
+fn a_rename_that_would_give_two_tables_the_same_name_is_refused() {
     let renamed = old().activate::<declared::V>().unwrap();
     refusal::<unrelated::V>(&renamed).assert_contains("`#[table(articles, alias = items)]`");
     refusal::<second_rename::V>(&renamed).assert_contains("`#[table(posts, alias = items)]`");
@@ -219,7 +219,7 @@ with_variants!(
 );
 
 #[test]
-fn an_alias_that_no_row_has_can_come_and_go() {
+fn an_alias_that_no_row_uses_can_be_added_and_removed() {
     let test = Test::<on_in_key::V>::new()
         .activate::<spelled::V>()
         .unwrap();
@@ -229,7 +229,7 @@ fn an_alias_that_no_row_has_can_come_and_go() {
 version!(both { #[key] pub id: u32, pub note: String, pub memo: Option<String> });
 
 #[test]
-fn a_field_cannot_take_the_name_of_a_hidden_one() {
+fn a_field_cannot_be_renamed_to_the_name_of_a_removed_field() {
     let hidden = Test::<both::V>::new().activate::<old::V>().unwrap();
     refusal::<new::V>(&hidden).assert_starts_with("items.memo cannot be the new name of note");
 }
@@ -256,7 +256,7 @@ keyed_by!(
 );
 
 #[test]
-fn an_alias_does_not_change_the_keys_of_a_map() {
+fn an_enum_used_as_a_map_key_can_gain_an_alias_but_its_variants_cannot_be_renamed() {
     let test = Test::<plain_keys::V>::new()
         .activate::<spelled_keys::V>()
         .unwrap();

@@ -79,7 +79,7 @@ fn records(test: &mut Test<Biller>) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn each_period_repeats_its_id_at_another_time_and_with_other_data() {
+fn a_rerun_of_a_periodic_timer_sends_the_same_message_ids_despite_other_times_and_data() {
     for next in ["from now", "from due"] {
         let mut first = Test::<Biller>::new();
         arm(&mut first, 1_000, next);
@@ -94,7 +94,7 @@ fn each_period_repeats_its_id_at_another_time_and_with_other_data() {
 }
 
 #[test]
-fn a_timer_that_is_set_anew_has_another_id_in_any_history() {
+fn a_timer_that_is_set_again_sends_a_new_message_id_on_every_copy_of_the_state() {
     let mut first = Test::<Biller>::new();
     let (mut second, mut all) = (copy(&first), BTreeSet::new());
     for test in [&mut first, &mut second] {
@@ -109,7 +109,7 @@ fn a_timer_that_is_set_anew_has_another_id_in_any_history() {
 }
 
 #[test]
-fn a_timer_without_a_record_and_its_reply_repeat_their_ids() {
+fn a_timer_with_no_stored_id_record_and_its_reply_handler_send_the_same_ids_on_a_rerun() {
     let mut first = Test::<Biller>::new();
     arm(&mut first, 1_000, "");
     let record = records(&mut first).pop().unwrap();
@@ -126,7 +126,7 @@ fn a_timer_without_a_record_and_its_reply_repeat_their_ids() {
 }
 
 #[test]
-fn a_chosen_id_is_a_fixed_uuid() {
+fn a_caller_supplied_message_id_maps_to_a_deterministic_uuid() {
     const UUID: &str = "01234567-89ab-4def-8123-456789abcdef";
     let mut test = Test::<Biller>::new();
     let sent = test.run(|tx| {
@@ -164,7 +164,7 @@ fn only_a_timer_without_progress_backs_off() {
 }
 
 #[test]
-fn a_time_of_the_wall_clock_is_listed_until_it_is_corrected() {
+fn a_timer_set_to_a_wall_clock_time_by_mistake_is_reported_until_corrected() {
     let mut test = Test::<Biller>::new();
     arm(&mut test, 1_700_000_001_000, "");
     assert_eq!(

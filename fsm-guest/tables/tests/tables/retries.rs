@@ -105,7 +105,7 @@ fn a_write_cancels_a_retry_and_can_set_a_time_that_has_passed() {
 }
 
 #[test]
-fn an_operator_retries_at_once() {
+fn resume_retries_a_failed_timer_immediately() {
     let mut test = armed(1).activate::<late::V>().unwrap();
     test.advance(6 * SECOND);
     test.operate(json!({"resume": {}})).unwrap();
@@ -156,7 +156,7 @@ version!(monthly { #[key] pub id: u32, #[timer(bill)] pub at: Option<Timestamp> 
 );
 
 #[test]
-fn a_date_does_not_move_by_an_outage() {
+fn a_calendar_timer_keeps_its_scheduled_dates_across_an_outage() {
     let (day, date) = (86_400 * SECOND, |month, day| {
         Timestamp::from_date(2027, month, day).unwrap()
     });

@@ -196,7 +196,7 @@ fn an_error_or_a_panic_undoes_rows_events_and_ids() {
 }
 
 #[test]
-fn changes_of_rows_are_events() {
+fn row_writes_and_deletes_emit_events_in_order() {
     let mut test = shop();
     let done = test.run(|tx| {
         tx.put(&part("a", 2))?;
@@ -218,7 +218,7 @@ fn changes_of_rows_are_events() {
 }
 
 #[test]
-fn an_attempt_undoes_only_its_own_part() {
+fn a_failed_nested_attempt_rolls_back_only_its_own_writes() {
     let mut test = shop();
     let done = test.run(|tx| {
         tx.attempt(|tx| tx.put(&part("kept", 1)))?;
@@ -245,7 +245,7 @@ fn an_attempt_undoes_only_its_own_part() {
 version!(numbered (unique(seat(hall, row))) { #[key] pub id: u64, pub hall: u8, pub row: Option<u8> });
 
 #[test]
-fn counters_can_be_set_and_that_of_a_table_passes_its_rows() {
+fn id_counters_can_be_set_and_a_table_counter_skips_past_existing_ids() {
     use numbered::Item;
     let with_id = |id| Item {
         id,
@@ -268,7 +268,7 @@ fn counters_can_be_set_and_that_of_a_table_passes_its_rows() {
 }
 
 #[test]
-fn an_index_has_the_rows_that_lack_a_later_field() {
+fn a_composite_index_includes_rows_whose_second_field_is_null() {
     use numbered::Item;
     let mut test = Test::<numbered::V>::new();
     let rows = [(1, None), (2, None), (3, Some(0)), (4, Some(5))];

@@ -105,7 +105,7 @@ fn a_schedule_runs_once_in_each_period_and_once_after_an_outage() {
 }
 
 #[test]
-fn only_an_import_that_replaces_the_rows_takes_a_schedule_back() {
+fn only_a_replacing_import_rewinds_the_next_run_of_a_schedule() {
     for (replace, expected) in [(false, &[][..]), (true, &[60][..])] {
         let mut test = hourly();
         assert_eq!(runs(&mut test, 60), [60]);
@@ -117,7 +117,7 @@ fn only_an_import_that_replaces_the_rows_takes_a_schedule_back() {
 }
 
 #[test]
-fn a_refused_run_is_retried_also_under_a_new_expression() {
+fn a_refused_run_is_retried_even_after_the_cron_expression_changes() {
     let mut test = hourly();
     let until = Some(test.read(|db| db.now()) + MINUTE * 52);
     test.store(&Flag { id: 1, until });
@@ -141,7 +141,7 @@ fn an_activation_neither_repeats_nor_skips_a_run() {
 }
 
 #[test]
-fn a_schedule_is_changed_and_rolled_back() {
+fn a_schedule_follows_the_active_cron_expression_after_a_change_and_a_rollback() {
     let mut test = hourly().activate::<HalfPast>().unwrap();
     assert_eq!(runs(&mut test, 90), [30, 90]);
     assert_eq!(runs(&mut test.activate::<Hourly>().unwrap(), 60), [120]);
@@ -163,7 +163,7 @@ fn a_removed_schedule_stops_until_a_rollback() {
 }
 
 #[test]
-fn init_runs_once_and_its_events_and_timers_follow() {
+fn init_runs_only_once_and_its_events_and_timers_take_effect() {
     let mut test = Test::<Seeded>::new();
     assert_eq!(flags(&test), 1);
     test.run(|_| Ok(())).unwrap();
@@ -180,7 +180,7 @@ fn init_runs_once_and_its_events_and_timers_follow() {
 }
 
 #[test]
-fn a_timer_of_init_needs_no_command_or_event_to_start() {
+fn a_timer_set_by_init_fires_without_any_command_or_event() {
     let mut test = Test::<Quiet>::new();
     assert_eq!(flags(&test), 1);
     test.advance(2 * MINUTE);

@@ -113,7 +113,7 @@ fn timers_run_at_their_times_and_in_order() {
 }
 
 #[test]
-fn an_error_undoes_one_function_and_keeps_its_timer() {
+fn a_failing_timer_handler_is_rolled_back_and_rescheduled_without_affecting_others() {
     let mut test = with([(10, ""), (10, "fail"), (10, "")]);
     test.advance(ms(100));
     assert_eq!(rung(&mut test), ["0 at 10", "2 at 10"]);
@@ -124,7 +124,7 @@ fn an_error_undoes_one_function_and_keeps_its_timer() {
 }
 
 #[test]
-fn a_row_that_panics_is_set_aside_until_the_next_activation() {
+fn a_row_whose_timer_panics_is_skipped_until_the_next_activation() {
     for cursed in [0, 1, 499, 500, 999, 1_200] {
         let mut test = with((0..1_500).map(|id| (10, if id == cursed { "panic" } else { "" })));
         let mut wakes = 0;

@@ -39,7 +39,7 @@ by_hand!(more_fields: Flat { x: u8 }, Deep { x: u8, y: Option<u8> });
 const QUESTION: &str = "items.value may be read back as another variant";
 
 #[test]
-fn a_new_enum_without_data_needs_confirmation() {
+fn a_new_untagged_enum_without_the_data_attribute_needs_confirmation() {
     crate::questions(&Test::<texts::V>::new()).assert_starts_with(QUESTION);
     objection::<texts::V>(&Test::<without::V>::new()).assert_starts_with(QUESTION);
     objection::<numbers::V>(&Test::<checked::V>::new()).assert_starts_with(QUESTION);
@@ -67,7 +67,7 @@ version!(mixed_keys { #[key] pub id: u32, pub value: Scores }
 );
 
 #[test]
-fn a_map_key_keeps_its_variant() {
+fn an_untagged_map_key_that_could_be_read_as_another_variant_is_reported_or_refused() {
     let reason = objection::<text_keys::V>(&Test::<without::V>::new());
     reason.assert_starts_with(QUESTION);
     let mut test = Test::<mixed_keys::V>::new();
@@ -88,7 +88,7 @@ version!(converted { #[key] pub id: u32, pub value: Option<Who> }
 );
 
 #[test]
-fn an_enum_that_is_written_as_another_type_keeps_its_variant() {
+fn a_variant_serialized_through_another_type_is_refused_if_read_back_as_another_variant() {
     let mut test = Test::<converted::V>::new();
     let mut put = |who| {
         let value = Some(who);
@@ -114,7 +114,7 @@ version!(bounded { #[key] pub id: u32, pub value: Option<Pair<u8>> }
 );
 
 #[test]
-fn an_enum_with_data_is_accepted_if_it_reports_its_variant() {
+fn an_enum_with_the_data_attribute_needs_no_confirmation_if_its_variant_can_be_checked() {
     let test = Test::<without::V>::new();
     let schema = test.activate::<flattened::V>().unwrap().schema();
     assert!(

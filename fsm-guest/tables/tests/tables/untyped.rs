@@ -138,7 +138,7 @@ impl Service for Dynamic {
 }
 
 #[test]
-fn each_front_end_fires_the_timers_of_the_other() {
+fn timers_set_through_the_typed_api_fire_in_the_untyped_api_and_vice_versa() {
     let mut test = Test::<rust::V>::new();
     test.store(&rust::Item {
         name: "a".into(),

@@ -12,7 +12,7 @@ version!(narrow { #[key] pub id: i64 });
 version!(wide (changes) { #[key] pub id: i128, #[index] pub at: Option<Timestamp>, #[index] pub data: Option<Bytes>, #[unique] pub uuid: Option<Uuid> });
 
 #[test]
-fn the_common_types_can_be_keys() {
+fn wide_integers_timestamps_and_bytes_work_as_primary_or_index_keys() {
     let test = narrow::V::with_rows([narrow::Item { id: -5 }]);
     let mut test = test.activate::<wide::V>().unwrap();
     let rows = [
@@ -60,7 +60,7 @@ fn uuids_differ_within_and_between_commands() {
 }
 
 #[test]
-fn secrets_differ_and_fit_into_a_url() {
+fn generated_secrets_are_unique_and_url_safe() {
     let mut test = Test::<narrow::V>::new();
     let some = |_| test.run(|tx| Ok([tx.secret(), tx.secret()])).unwrap();
     let all: BTreeSet<String> = (0..50).flat_map(some).collect();
@@ -73,7 +73,7 @@ fn secrets_differ_and_fit_into_a_url() {
 }
 
 #[test]
-fn months_keep_their_day_where_they_can() {
+fn adding_months_keeps_the_day_or_clamps_to_the_end_of_the_month() {
     let time: Timestamp = "2028-01-31T08:30:00Z".parse().unwrap();
     for (moved, expected) in [
         (time.add_months(1), "2028-02-29T08:30"),

@@ -4,7 +4,7 @@ use rkv_tuple::cron::Cron;
 use rkv_tuple::time;
 
 #[test]
-fn the_next_times_are_those_of_crontab() {
+fn next_run_times_follow_crontab_semantics() {
     // This day is a Monday.
     let start = time::parse("2027-01-04T09:00:00Z").unwrap();
     for (text, expected) in [
@@ -48,7 +48,7 @@ fn the_next_times_are_those_of_crontab() {
 }
 
 #[test]
-fn a_wrong_expression_is_refused_with_its_field() {
+fn the_error_for_an_invalid_expression_names_the_invalid_field() {
     for (text, expected) in [
         ("", "five fields"),
         ("0 0 9 * * *", "five fields"),

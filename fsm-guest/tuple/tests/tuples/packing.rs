@@ -10,7 +10,7 @@ fn packed(kind: Kind, text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn the_bytes_are_those_of_foundationdb() {
+fn packed_bytes_match_the_foundationdb_tuple_encoding() {
     let mut random = fastrand::Rng::with_seed(1);
     let edges = [(0, 0), (u64::MAX, i64::MIN), (255, -255), (256, -256)];
     let others = (0..64).map(|shift| (random.u64(..) >> shift, random.i64(..) >> shift));
@@ -32,7 +32,7 @@ fn the_bytes_are_those_of_foundationdb() {
 }
 
 #[test]
-fn values_sort_as_their_bytes_and_are_read_back() {
+fn packed_values_sort_in_value_order_and_round_trip() {
     let wide = [
         i128::MIN,
         -1 << 64,
@@ -64,7 +64,7 @@ fn values_sort_as_their_bytes_and_are_read_back() {
 }
 
 #[test]
-fn spellings_of_one_value_have_one_key() {
+fn different_spellings_of_a_value_pack_to_the_same_key() {
     for (kind, one, other) in [
         (Kind::Decimal, "1.50", "01.5"),
         (Kind::Decimal, "-0.0", "0"),
@@ -105,7 +105,7 @@ fn malformed_values_are_refused() {
 }
 
 #[test]
-fn days_follow_each_other_through_all_years() {
+fn dates_round_trip_through_milliseconds_over_the_whole_range() {
     assert_eq!(time::from_date(1970, 1, 1), Some(0));
     assert_eq!(time::parse("2001-09-09T01:46:40Z"), Some(1_000_000_000_000));
     for ms in time::RANGE.step_by(29 * time::DAY_MS as usize) {

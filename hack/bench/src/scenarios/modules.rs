@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variant_has_an_additional_section() {
+    fn module_variants_differ_by_an_appended_custom_section() {
         let one = variant(b"component", 1);
         assert!(one.starts_with(b"component\0\x12\x09rkv-bench\x01\0"));
         assert_eq!(one.len(), "component".len() + 2 + 0x12);

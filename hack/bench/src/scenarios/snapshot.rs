@@ -354,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_phase_counts_the_writes_that_were_in_progress() {
+    fn a_phase_includes_every_overlapping_write() {
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
         let write = |due, took| Write {

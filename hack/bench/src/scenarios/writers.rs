@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_interruption_of_all_writers_is_felt() {
+    fn merging_impacts_sums_the_writes_and_keeps_the_longest_pause() {
         let impact = |millis| Impact {
             writes: 2,
             longest_pause: Duration::from_millis(millis),

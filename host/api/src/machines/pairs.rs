@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pair_with_a_slip_is_refused_instead_of_deleted_or_emptied() {
+    fn a_malformed_pair_edit_is_refused_instead_of_deleting_or_emptying_the_key() {
         let read = |json: &str| {
             serde_json::from_str::<PairEdit>(json)
                 .ok()?

@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_has_a_zone_or_a_unit() {
+    fn a_point_in_time_must_be_a_zoned_timestamp_a_log_index_or_a_duration() {
         assert_eq!(moment("1970-01-01T01:00:02+01:00"), Ok(Moment::Time(2_000)));
         assert_eq!(moment("index:7"), Ok(Moment::Index(7)));
         assert_eq!(moment("99999d"), Ok(Moment::Time(0)));

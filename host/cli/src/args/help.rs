@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn every_example_is_understood() {
+    fn every_help_example_parses() {
         for line in EXAMPLES.lines().chain(FIRST_STEPS.lines().skip(1)) {
             let words = shlex::split(line).expect(line);
             let parts = words.split(|word| ["|", "<", ">"].contains(&word.as_str()));

@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_have_units() {
+    fn durations_are_parsed_with_an_optional_unit_and_invalid_ones_are_refused() {
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(duration("2"), Ok(Duration::from_secs(2)));
         assert_eq!(duration("7d"), Ok(Duration::from_secs(7 * 86_400)));

@@ -170,7 +170,7 @@ mod tests {
     use super::shown;
 
     #[test]
-    fn a_terminal_gets_no_control_characters() {
+    fn control_characters_and_invalid_utf8_are_escaped_for_a_terminal() {
         assert_eq!(shown("a/ü b".as_bytes()), "a/ü b");
         assert_eq!(shown(b"a\n\x1b[2J\\"), "a\\n\\u{1b}[2J\\\\");
         assert_eq!(shown(b"\xff\0"), "\\xff\\u{0}");

@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_shows_the_age_of_a_long_step_and_then_erases_it() {
+    fn a_terminal_shows_the_elapsed_time_of_a_long_step_and_then_clears_the_line() {
         assert_eq!(shown(true, 900), "");
         assert_eq!(
             shown(true, 2_500),
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_gets_one_plain_line_and_only_for_a_very_long_step() {
+    fn without_a_terminal_only_a_very_long_step_prints_one_plain_line() {
         assert_eq!(shown(false, 29_000), "");
         assert_eq!(shown(false, 600_000), "still checking\n");
     }

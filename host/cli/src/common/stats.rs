@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn the_advice_for_a_full_machine_is_a_command() {
+    fn the_warning_for_a_full_machine_suggests_a_command_that_raises_the_limit() {
         let map = json!({ "used_bytes": 15 << 20, "quota_bytes": 16 << 20 });
         let main =
             json!({ "module": "abc", "map": map, "warnings": ["quota: full", "timers: late"] });
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn the_warnings_of_the_server_are_included() {
+    fn server_warnings_are_listed_except_the_open_access_warning() {
         let server = json!({
             "requests": { "count": 0, "errors": 0, "within_us": [] },
             "warnings": ["open: to all", "audit: lines are lost"],
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_check_is_a_warning() {
+    fn a_failed_readiness_check_is_listed_as_a_warning() {
         let cluster = cluster(&[
             json!({ "state": "Leader", "checks": { "disk": "stalled", "quorum": null } }),
             json!({ "state": "Learner", "checks": { "voter": "not promoted", "applied": "behind" } }),
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn every_machine_has_its_memory_and_its_troubles() {
+    fn memory_usage_and_warnings_are_listed_for_every_machine() {
         let jobs = |mib: u64| json!({ "memory_bytes": mib << 20, "memory_limit_bytes": 16 << 20, "warnings": ["full"] });
         let gone = json!({ "removed": true, "warnings": ["damaged"] });
         let cluster = cluster(&[

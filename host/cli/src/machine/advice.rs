@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_that_keeps_the_data_comes_before_previous() {
+    fn rollback_advice_lists_the_data_preserving_option_before_the_previous_flag() {
         let advice = Advice::new("jobs");
         let told = message(&advice, &["restore_rollback_state"]).unwrap();
         assert!(told.starts_with("no. To keep the data, ship"), "{told}");
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_without_the_flag_points_to_activate() {
+    fn quota_advice_suggests_machine_activate_if_the_command_has_no_quota_flag() {
         let told = message(&Advice::new("jobs"), &["raise_quota"]).unwrap();
         assert!(told.contains("`rkv machine activate jobs "), "{told}");
     }

@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_machine_is_not_advised_to_migrate() {
+    fn a_stored_machine_is_advised_to_use_adopt_instead_of_migrate() {
         for (stored, right, wrong) in [
             (true, "`adopt`", "`migrate`"),
             (false, "`migrate`", "`adopt`"),
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_of_nothing_is_no_pass() {
+    fn a_replay_of_zero_commands_is_not_reported_as_a_pass() {
         let mut empty = tried(0, &[]);
         empty["replay"]["commands"] = 0.into();
         let expected = format!("it takes over the state, in 5 ms\n{NOT_LOOKED}");
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn long_results_are_shown_where_they_differ() {
+    fn long_results_are_shortened_to_the_part_that_differs() {
         let [old, new] = ["}", ",new}"].map(|end| "x".repeat(100) + end);
         let (text, same) = (summary(tried(1, &[(&old, &new)])), "x".repeat(20));
         assert!(

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_that_waits_says_what_for() {
+    fn the_status_line_of_a_waiting_job_shows_the_reason() {
         let json = r#"{"kind":"build","table":"a\n","index":"b","state":"full","rows":5}"#;
         let line = job(&serde_json::from_str(json).unwrap());
         assert!(line.starts_with("job: build the index a\\n.b, 5 rows so far, waits for room"));

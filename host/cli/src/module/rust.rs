@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_folder_below_a_workspace_is_a_member_only_if_that_lists_it() {
+    fn a_new_project_joins_an_enclosing_workspace_only_if_listed_in_its_members() {
         let outer = tempfile::tempdir().expect("a folder");
         let outer = fs::canonicalize(outer.path()).expect("a path");
         let manifest = "[workspace]\nresolver = \"3\"\nmembers = [\"listed*\"]\n";
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_folder_resolves_to_the_tested_versions() {
+    fn a_new_project_resolves_to_the_dependency_versions_of_the_bundled_lock_file() {
         for kind in [Kind::Tables, Kind::Memory, Kind::Store, Kind::Rule] {
             let outer = tempfile::tempdir().expect("a folder");
             let folder = outer.path().join("new");
@@ -318,7 +318,7 @@ mod tests {
 
     /// A reader who runs `rkv module new` must get the code that the tutorials show.
     #[test]
-    fn the_code_of_the_pages_is_that_of_the_templates() {
+    fn code_blocks_in_the_docs_match_the_project_templates() {
         for (page, template) in [
             (
                 include_str!("../../../../docs/services/tutorial-rust.md"),

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_copy_has_all_sources() {
+    fn the_sdk_copy_contains_all_source_files() {
         let copy = tempfile::tempdir().unwrap();
         write(copy.path()).unwrap();
         let guests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fsm-guest");
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_copy_has_the_dependencies_of_the_workspace() {
+    fn the_sdk_copy_has_standalone_manifests_with_all_workspace_dependencies() {
         let dependencies = |manifest: &str| {
             let (_, rest) = manifest.split_once("[dependencies]\n").unwrap();
             rest.lines().take_while(|line| !line.is_empty()).count()

@@ -193,7 +193,7 @@ mod tests {
     use crate::module::typescript::tests::touch;
 
     #[test]
-    fn tests_are_found_in_the_usual_folders_but_not_in_packages() {
+    fn tests_are_found_in_the_usual_folders_but_not_in_node_modules() {
         let folder = tempfile::tempdir().unwrap();
         let found = [
             "a.test.ts",
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn the_summary_of_cargo_tells_how_many_tests_have_run() {
+    fn the_number_of_passed_tests_is_parsed_from_the_cargo_summary() {
         let summary = |passed| format!("test result: ok. {passed} passed; 0 failed; 2 ignored");
         assert_eq!(passed_in(&summary(0)), Some(0));
         assert_eq!(passed_in(&summary(12)), Some(12));

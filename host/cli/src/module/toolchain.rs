@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_sources_decide_whether_a_folder_is_built_again() {
+    fn only_changes_to_source_files_trigger_a_rebuild() {
         let outer = tempfile::tempdir().unwrap();
         for (name, language) in [("py", Language::Python), ("js", Language::JavaScript)] {
             let folder = outer.path().join(name);

@@ -103,7 +103,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_folder_means_its_own_name_then_an_index_and_never_a_script_in_a_crate() {
+    fn the_entry_file_is_named_after_the_folder_or_index_and_a_rust_crate_has_none() {
         let outer = tempfile::tempdir().unwrap();
         let folder = outer.path().join("app");
         touch(&folder, "other.ts");
@@ -122,7 +122,7 @@ pub(super) mod tests {
 
     /// A reader who runs `rkv module new --ts` must get the code that the tutorial shows.
     #[test]
-    fn the_code_of_the_tutorial_is_that_of_the_template() {
+    fn code_blocks_in_the_tutorial_match_the_project_template() {
         let blocks = include_str!("../../../../docs/services/tutorial.md")
             .split("```")
             .skip(1)

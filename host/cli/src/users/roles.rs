@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_is_shown_as_it_was_granted() {
+    fn a_granted_range_is_shown_as_a_key_a_prefix_or_an_interval() {
         let range = |key: &str, range_end: &str| RoleKeys {
             access: "read".to_owned(),
             key: key.to_owned(),

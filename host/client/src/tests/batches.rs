@@ -144,7 +144,7 @@ fn outcomes(results: &[Result<Bytes, Error>]) -> String {
 }
 
 #[tokio::test]
-async fn calls_of_one_turn_share_a_request_and_a_lone_call_takes_its_route() {
+async fn concurrent_calls_share_a_batch_request_and_a_single_call_is_sent_unbatched() {
     let node = Mock::echoing().await;
     let client = node.client();
     assert_eq!(concurrently(&client, 1).await, [Ok("alone".into())]);
@@ -181,7 +181,7 @@ async fn a_batch_is_bounded_by_calls_and_bytes() {
 }
 
 #[tokio::test]
-async fn only_calls_with_the_same_caller_machine_kind_and_timeout_are_mixed() {
+async fn only_calls_with_the_same_caller_machine_kind_and_timeout_share_a_batch() {
     let node = Mock::echoing().await;
     let plain = node.client();
     let clients = [
@@ -210,7 +210,7 @@ async fn only_calls_with_the_same_caller_machine_kind_and_timeout_are_mixed() {
 }
 
 #[tokio::test]
-async fn messages_keep_their_bytes_and_malformed_arguments_go_alone() {
+async fn batched_messages_keep_their_bytes_and_malformed_arguments_are_sent_unbatched() {
     let node = Mock::echoing().await;
     let client = node.client();
     let messages = [&b"\xff\0"[..], b"\"a\"\n", b"\x01", b""];
@@ -222,7 +222,7 @@ async fn messages_keep_their_bytes_and_malformed_arguments_go_alone() {
 }
 
 #[tokio::test]
-async fn each_call_has_its_own_error_and_is_retried_with_its_key() {
+async fn each_batched_call_has_its_own_error_and_is_retried_with_its_idempotency_key() {
     let refusal = json!({ "error": {
         "status": 422, "code": "refused", "failure": { "code": 7, "message": "no" }, "data": [1],
     } });
@@ -251,7 +251,7 @@ async fn each_call_has_its_own_error_and_is_retried_with_its_key() {
 }
 
 #[tokio::test]
-async fn after_a_refusal_of_the_batch_each_call_goes_alone_with_its_key() {
+async fn after_a_refused_batch_each_call_is_sent_separately_with_the_same_idempotency_key() {
     for status in [404, 413, 429] {
         let node = Mock::start(move |number, request| match number {
             0 | 4 => problem(status, &format!("\"retryable\":{}", status == 429)),
@@ -285,14 +285,14 @@ async fn a_refusal_after_a_lost_batch_leaves_the_outcome_unknown() {
 }
 
 #[tokio::test]
-async fn calls_go_alone_if_their_batches_get_no_usable_response() {
+async fn calls_are_sent_separately_if_their_batch_gets_no_usable_response() {
     let node = Mock::start(|_, _| results(Vec::new())).await;
     assert_eq!(outcomes(&concurrently(&node.client(), 2).await), "ok ok");
     assert_eq!(outcomes(&in_order(&node.client(), 2).await), "ok ok");
 }
 
 #[tokio::test]
-async fn queries_that_a_node_leaves_out_are_sent_again_without_a_retry() {
+async fn queries_that_a_node_skips_in_a_batch_are_resent_without_counting_as_a_retry() {
     let node = Mock::start(|_, request| {
         let mut all = vec![busy(); request.calls.len()];
         all[0] = ok();
@@ -335,7 +335,7 @@ async fn a_call_does_not_wait_for_an_earlier_batch() {
 }
 
 #[tokio::test]
-async fn a_list_is_retried_in_order_until_a_command_is_overtaken() {
+async fn an_ordered_batch_retries_a_command_only_if_no_later_command_has_succeeded() {
     let node = Mock::start(|number, _| match number {
         0 => results(vec![ok(), denied(), unknown(), busy(), busy(), busy()]),
         1 => results(vec![ok(), busy(), ok(), busy()]),
@@ -352,7 +352,7 @@ async fn a_list_is_retried_in_order_until_a_command_is_overtaken() {
 }
 
 #[tokio::test]
-async fn a_node_learns_the_limit_of_an_attempt_and_a_list_goes_on_while_it_makes_progress() {
+async fn an_ordered_batch_sends_its_attempt_timeout_and_continues_while_making_progress() {
     let node = Mock::start(|_, request| {
         let mut all = vec![busy(); request.calls.len()];
         all[0] = ok();
@@ -366,7 +366,7 @@ async fn a_node_learns_the_limit_of_an_attempt_and_a_list_goes_on_while_it_makes
 }
 
 #[tokio::test]
-async fn a_list_is_split_where_its_calls_do_not_fit_together() {
+async fn an_ordered_batch_is_split_at_the_size_limit_malformed_calls_and_changes_of_kind() {
     let node = Mock::echoing().await;
     let (command, query) = (Listed::command("f", "{}"), Listed::ask("q", "{}"));
     let mut requests = vec![command.clone(); 1_002];

@@ -33,7 +33,7 @@ async fn nodes_of_two_clusters_are_refused() {
 }
 
 #[tokio::test]
-async fn a_client_stays_with_its_cluster_until_all_nodes_have_left_it() {
+async fn a_client_switches_cluster_only_after_all_nodes_report_the_new_cluster_id() {
     let ((a, first), (b, second)) = (member(1).await, member(1).await);
     let client = client(&[&a, &b]);
     assert_eq!(client.put("a", "1").await, Ok(1));
@@ -45,7 +45,7 @@ async fn a_client_stays_with_its_cluster_until_all_nodes_have_left_it() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_not_joined_contradicts_nobody() {
+async fn a_node_that_has_not_joined_a_cluster_causes_no_cluster_id_mismatch() {
     let ((a, _), (b, _)) = (member(1).await, member(0).await);
     assert_eq!(client(&[&a, &b]).put("a", "1").await, Ok(1));
 }

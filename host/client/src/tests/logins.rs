@@ -17,7 +17,7 @@ async fn guarded(login: u16, accepted: &'static str) -> Client {
 }
 
 #[tokio::test]
-async fn a_password_works_without_a_login() {
+async fn a_password_falls_back_to_basic_auth_if_login_is_unavailable() {
     let client = guarded(503, "Basic YW5uOnB3").await;
     assert_eq!(client.with_password("ann", "pw").put("a", "1").await, Ok(7));
     // The header would name another user.
@@ -27,7 +27,7 @@ async fn a_password_works_without_a_login() {
 }
 
 #[tokio::test]
-async fn wrong_credentials_are_named() {
+async fn an_invalid_credentials_error_names_the_cause() {
     for login in [401, 503] {
         let client = guarded(login, "Bearer abc").await;
         for (client, cause) in [

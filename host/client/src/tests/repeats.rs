@@ -49,7 +49,7 @@ async fn rolling_back(old: &'static str) -> (Client, Requests) {
 }
 
 #[tokio::test]
-async fn a_rollback_is_repeated_with_the_module_that_it_expects() {
+async fn a_rollback_is_retried_with_the_same_expected_module() {
     let (client, requests) = rolling_back("old").await;
     assert_eq!(client.roll_back(true).await.unwrap().module, "old");
     assert_eq!(*requests.lock().unwrap(), ["state=previous&expect=new"; 2]);
@@ -64,7 +64,7 @@ async fn a_rollback_to_the_same_module_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_write_whose_response_is_gone_is_not_refused() {
+async fn a_retried_write_whose_response_was_lost_reports_already_applied_not_refused() {
     let node = node(|number, _| if number == 0 { lost() } else { applied() }).await;
     let error = client(&[&node]).add("n", 1).await.unwrap_err();
     assert!(error.is_applied() && !matches!(error, Error::Refused { .. }));
@@ -73,7 +73,7 @@ async fn a_write_whose_response_is_gone_is_not_refused() {
 }
 
 #[tokio::test]
-async fn a_lock_is_held_although_the_responses_are_gone() {
+async fn try_lock_succeeds_when_its_writes_are_reported_as_already_applied() {
     let node = node(|number, _| {
         match number {
         0 => r#"{"revision":7,"items":[],"more":false}"#.into_response(),
@@ -88,7 +88,7 @@ async fn a_lock_is_held_although_the_responses_are_gone() {
 }
 
 #[tokio::test]
-async fn a_later_refusal_says_nothing_about_a_lost_answer() {
+async fn a_refused_retry_after_a_lost_response_leaves_the_outcome_unknown() {
     for (status, code) in [(403, "permission_denied"), (507, "full"), (501, "not_kv")] {
         let node = node(move |number, _| match number {
             0 => lost(),
@@ -101,7 +101,7 @@ async fn a_later_refusal_says_nothing_about_a_lost_answer() {
 }
 
 #[tokio::test]
-async fn a_refusal_of_the_state_machine_holds_for_all_attempts_with_one_key() {
+async fn a_state_machine_refusal_after_a_lost_response_is_final_only_for_idempotent_requests() {
     let node = node(|number, _| match number % 2 {
         0 => lost(),
         _ => problem(422, "\"code\":\"refused\""),

@@ -54,7 +54,7 @@ fn is_unavailable<T>(result: Result<T, Error>) -> bool {
 }
 
 #[tokio::test]
-async fn a_body_has_a_deadline() {
+async fn a_stalled_response_body_times_out() {
     for drip in ["", " "] {
         let client = client(&[&stalling("{", drip).await]).with_timeout(BRIEF);
         // A read has no outcome that could be unknown.
@@ -69,7 +69,7 @@ async fn a_body_has_a_deadline() {
 }
 
 #[tokio::test]
-async fn each_piece_of_a_stream_has_a_deadline() {
+async fn a_stalled_list_or_backup_stream_times_out() {
     let client = client(&[&stalling("{", "").await]).with_timeout(BRIEF);
     assert!(is_unavailable(ends(client.list("")).await));
     let backup = async {
@@ -102,7 +102,7 @@ async fn watching(first: &String) -> crate::watch::Watch {
 }
 
 #[tokio::test]
-async fn a_watch_leaves_a_silent_node() {
+async fn a_watch_fails_over_when_its_node_goes_silent() {
     let silent = stalling("event: synced\nid: 4\ndata: {}\n\n", "").await;
     let mut watch = watching(&silent).await;
     tokio::time::pause();
@@ -118,14 +118,14 @@ async fn a_watch_leaves_a_silent_node() {
 
 /// A node without a leader accepts the next request, too.
 #[tokio::test]
-async fn a_watch_leaves_a_node_that_has_failed() {
+async fn a_watch_fails_over_when_its_node_reports_a_failure() {
     const EVENTS: &str = "event: synced\nid: 4\ndata: {}\n\nevent: failed\ndata: {}\n\n";
     let mut watch = watching(&node(|_, _| EVENTS.into_response()).await).await;
     assert_eq!(ends(watch.next()).await, Ok(News::Changed(Vec::new())));
 }
 
 #[tokio::test]
-async fn a_watch_skips_no_change_in_silence() {
+async fn a_malformed_change_makes_a_watch_fail_instead_of_being_skipped() {
     let node = node(|_, _| "event: change\nid: 5\ndata: nonsense\n\n".into_response()).await;
     let mut watch = client(&[&node]).watch("");
     assert_eq!(watch.next().await, Ok(News::Begin));
@@ -134,7 +134,7 @@ async fn a_watch_skips_no_change_in_silence() {
 }
 
 #[tokio::test]
-async fn a_lease_is_lost_before_it_can_end() {
+async fn a_lease_that_cannot_be_renewed_is_considered_lost_before_its_ttl_ends() {
     let node = node(|number, _| match number {
         0 => r#"{"id":"5","ttl":2}"#.into_response(),
         _ => problem(403, "\"code\":\"permission_denied\""),
@@ -167,7 +167,7 @@ async fn a_backup_may_take_longer_than_the_timeout_to_begin() {
 }
 
 #[tokio::test]
-async fn a_dry_run_is_not_given_up_after_the_share_of_one_attempt() {
+async fn a_dry_run_may_take_longer_than_the_per_attempt_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = client(&[&listener.local_addr().unwrap().to_string()]);
     let client = client.with_timeout(Duration::from_secs(4));
@@ -189,7 +189,7 @@ async fn a_dry_run_is_not_given_up_after_the_share_of_one_attempt() {
 }
 
 #[tokio::test]
-async fn a_node_that_answers_no_probe_gets_no_time_for_compiling() {
+async fn an_activation_gets_no_extra_compile_time_if_the_node_does_not_answer_probes() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = Client {
         timeout: 4 * BRIEF,

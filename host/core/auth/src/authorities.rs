@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rotation_has_three_steps_that_can_be_repeated() {
+    fn a_ca_rotation_has_three_ordered_idempotent_steps() {
         let AuthorityPair { nodes, clients } = pair("old");
         let mut present = Authorities {
             nodes,

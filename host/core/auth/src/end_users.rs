@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn prefixes_and_names_of_users_never_collide() {
+    fn an_end_user_prefix_that_collides_with_a_user_name_or_another_prefix_is_refused() {
         let mut auth = enabled();
         auth.apply(Kind::AddRole("backend".to_owned())).unwrap();
         auth.apply(user("old:1")).unwrap();
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn an_issuer_needs_authentication_and_keeps_its_provider() {
+    fn an_issuer_requires_authentication_and_its_provider_cannot_be_changed_or_shared() {
         let refused = Auth::default().apply(issuer("app", "a"));
         assert_eq!(refused, Err(AuthError::EndUsersNeedAuth));
         let mut auth = enabled();
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn new_keys_keep_the_revision_and_never_reach_a_later_issuer() {
+    fn a_key_update_keeps_the_auth_revision_and_is_refused_for_a_recreated_issuer() {
         let mut auth = enabled();
         auth.apply(issuer("app", "a")).unwrap();
         let keys = Kind::SetKeys(IssuerKeys {
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn origins_are_exact_except_for_ports_of_loopback() {
+    fn allowed_origins_match_exactly_except_for_a_port_wildcard_on_loopback() {
         for wrong in [
             "*",
             "null",

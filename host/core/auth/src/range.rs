@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_of_a_range_have_each_common_key_once() {
+    fn parts_in_returns_the_intersection_as_non_overlapping_ranges() {
         let parts = |ranges: &[&str], wanted: &str| {
             let parts = range(wanted).parts_in(ranges.iter().map(|text| range(text)).collect());
             let text = |(start, end): (Vec<u8>, Vec<u8>)| {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_may_be_covered_by_several() {
+    fn a_range_can_be_covered_by_the_union_of_several_ranges() {
         assert!(covers(&["r5..r9", "r1..r5"], "r1..r9"));
         assert!(!covers(&["r6..r9", "r1..r5"], "r1..r9"));
         assert!(!covers(&["r1..r5", "r5..r9"], "r1..r9\0"));

@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_only_worker_runs_other_tasks_during_the_wait() {
+    fn a_blocking_call_does_not_starve_other_tasks_on_a_single_worker_runtime() {
         let runtime = Builder::new_multi_thread().worker_threads(1).build();
         let runtime = runtime.unwrap();
         let waiting = runtime.spawn(async {
@@ -35,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn work_also_runs_on_a_runtime_with_one_thread_and_without_a_runtime() {
+    fn a_blocking_call_works_on_a_current_thread_runtime_and_without_a_runtime() {
         let runtime = Builder::new_current_thread().build().unwrap();
         assert_eq!(runtime.block_on(async { blocking(|| 1) }), blocking(|| 1));
     }

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn joined_changes_lead_from_the_first_state_to_the_last_and_back() {
+    fn undoing_merged_changes_restores_the_initial_state() {
         let (mut rng, mut map) = (fastrand::Rng::with_seed(1), Map::default());
         map.set(&[0], Some(b"first")).unwrap();
         let (first, mut all) = (map.stats().live, Changes::default());
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_that_take_too_much_memory_are_unknown() {
+    fn change_tracking_returns_none_when_the_changes_exceed_the_memory_limit() {
         let mut map = Map::default();
         map.watch();
         map.set(b"large", Some(&vec![0; 5 << 20])).unwrap();

@@ -75,7 +75,7 @@ fn damage_branches(path: &Path) {
 
 #[test]
 #[ignore = "needs much time"]
-fn flipped_bits_give_right_answers_or_an_error_and_the_inspection_agrees() {
+fn after_a_bit_flip_reads_are_correct_or_fail_and_inspect_gives_the_same_verdict() {
     let (rng, mut outcomes) = (&mut Rng::with_seed(60), [0; 2]);
     for is_killed in [false, true] {
         let sample = Sample::new(300, is_killed);
@@ -110,7 +110,7 @@ fn flipped_bits_give_right_answers_or_an_error_and_the_inspection_agrees() {
 }
 
 #[test]
-fn a_damaged_key_or_branch_never_hides_a_pair() {
+fn a_damaged_key_value_or_branch_page_gives_an_error_instead_of_a_missing_pair() {
     let damages: [fn(&Path); 3] = [
         |path| damage(path, b"value-0500"),
         |path| damage(path, b"key-0500"),
@@ -127,7 +127,7 @@ fn a_damaged_key_or_branch_never_hides_a_pair() {
 }
 
 #[test]
-fn damage_under_an_open_map_is_found_by_the_first_read() {
+fn damage_to_the_file_of_an_open_map_is_detected_on_read() {
     for is_rewritten in [false, true] {
         let sample = Sample::new(3_000, false);
         let mut map = sample.resume().unwrap();
@@ -155,7 +155,7 @@ fn damage_under_an_open_map_is_found_by_the_first_read() {
 
 /// Earlier releases did not verify pages, and a flush gave a damaged branch a new checksum.
 #[test]
-fn a_scrub_finds_keys_that_a_lookup_cannot_reach_and_a_restart_remembers_that() {
+fn a_scrub_detects_unreachable_keys_and_the_map_stays_marked_damaged_after_a_restart() {
     let sample = Sample::new(1_000, false);
     let good = fs::read(&sample.path).unwrap();
     damage_branches(&sample.path);
@@ -187,7 +187,7 @@ fn a_scrub_finds_keys_that_a_lookup_cannot_reach_and_a_restart_remembers_that() 
 }
 
 #[test]
-fn a_missing_or_damaged_piece_is_found_also_in_a_page_with_a_valid_checksum() {
+fn a_missing_or_damaged_piece_of_a_large_value_is_detected_despite_valid_page_checksums() {
     for replacement in [None, Some(&b"other"[..])] {
         let sample = Sample::new(1, false);
         fill(&mut sample.resume().unwrap(), 1, 4 << 10);
@@ -298,7 +298,7 @@ fn flush_points_share_a_flush_only_if_the_disk_has_room_for_their_pages() {
 }
 
 #[test]
-fn two_copies_do_not_count_on_the_same_free_space() {
+fn only_one_map_file_is_copied_at_a_time_when_free_space_fits_only_one_copy() {
     let folder = TempDir::new().unwrap();
     let (maps, _) = faulty_maps(&folder, Flushing::ByHand, Some(3 << 20));
     let mut all = [(); 2].map(|()| maps.create().unwrap());
@@ -317,7 +317,7 @@ fn two_copies_do_not_count_on_the_same_free_space() {
 }
 
 #[test]
-fn a_copy_gives_up_before_it_takes_the_room_of_the_log() {
+fn a_shrink_copy_is_aborted_before_using_the_disk_space_reserved_for_the_log() {
     let folder = TempDir::new().unwrap();
     let (maps, _) = faulty_maps(&folder, Flushing::ByHand, Some(1 << 20));
     let mut map = maps.create().unwrap();

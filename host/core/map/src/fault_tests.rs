@@ -13,7 +13,7 @@ use super::tree::Tree;
 use super::*;
 
 #[test]
-fn a_flush_waits_for_room_while_the_map_is_read_and_written() {
+fn a_flush_on_a_full_disk_waits_for_space_without_blocking_reads_and_writes() {
     let folder = TempDir::new().unwrap();
     let (maps, faults) = faulty_maps(&folder, Flushing::Threads, None);
     let mut map = maps.create().unwrap();

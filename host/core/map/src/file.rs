@@ -422,7 +422,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_owner_is_not_a_reader_that_ends_in_time() {
+    fn drop_last_waits_for_other_references_until_the_timeout() {
         let reader = Arc::new(());
         drop_last(Arc::clone(&reader), Duration::from_millis(5));
         let replaced = Arc::clone(&reader);

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn every_byte_of_a_key_counts_for_its_order() {
+    fn keys_compare_in_the_same_order_as_their_bytes() {
         let mut rng = fastrand::Rng::with_seed(1);
         for _ in 0..20_000 {
             let left: Vec<u8> = (0..rng.usize(1..40)).map(|_| rng.u8(..2) * 200).collect();

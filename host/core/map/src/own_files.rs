@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_listed_files_and_folders_count() {
+    fn disk_usage_includes_only_the_listed_files_and_folders() {
         let root = tempfile::tempdir().unwrap();
         let path = |name: &str| root.path().join(name);
         fs::create_dir(path("maps")).unwrap();

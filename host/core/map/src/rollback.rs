@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn every_rollback_state_has_the_pairs_of_its_moment_and_only_ordinary_ones_give_way() {
+    fn rollback_states_keep_their_original_pairs_and_only_unprotected_states_are_evicted() {
         let (mut far, mut chained) = (0, 0);
         for seed in 0..20 {
             let mut random = fastrand::Rng::with_seed(seed);

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_lack_of_space_is_waited_for_and_only_while_enabled() {
+    fn only_out_of_space_errors_are_retried_and_only_while_waiting_is_enabled() {
         for (kind, is_enabled, is_repeated) in [
             (StorageFull, true, true),
             (QuotaExceeded, true, true),
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn disabling_ends_a_wait() {
+    fn disabling_the_wait_for_disk_space_makes_a_waiting_operation_fail() {
         let wait = RoomWait::default();
         wait.set_enabled(true);
         let result: io::Result<()> = wait.retry("file", is_out_of_space, || {

@@ -289,13 +289,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_byte_cannot_move_from_the_key_to_the_value() {
+    fn the_hash_of_a_pair_depends_on_the_boundary_between_key_and_value() {
         assert_ne!(hash(b"ab", b"c"), hash(b"a", b"bc"));
         assert_ne!(hash(b"a", b"b"), hash(b"b", b"a"));
     }
 
     #[test]
-    fn a_pair_counts_as_key_value_and_32_bytes() {
+    fn the_size_of_a_pair_is_its_key_plus_its_value_plus_32_bytes() {
         let mut tally = Tally::default();
         tally.replace(&live_key(b"key"), None, Some(b"value"));
         assert_eq!(tally.used_bytes(), 3 + 5 + 32);

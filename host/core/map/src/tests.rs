@@ -136,7 +136,7 @@ fn the_hash_depends_on_the_pairs_and_not_on_their_history() {
 }
 
 #[test]
-fn a_rollback_state_ends_with_its_time_and_is_deleted_from_the_file() {
+fn an_expired_rollback_state_is_dropped_and_deleted_from_the_file() {
     let folder = TempDir::new().unwrap();
     let maps = maps_in(&folder, Flushing::ByHand);
     let mut map = maps.create().unwrap();
@@ -195,7 +195,7 @@ fn the_scrub_finds_a_pair_that_the_tree_has_lost() {
 }
 
 #[test]
-fn a_file_that_is_missing_empty_cut_short_or_unfinished_is_damaged() {
+fn a_missing_empty_truncated_or_unfinished_file_is_reported_as_damaged() {
     let mut sample = Sample::new(1_000, false);
     let whole = fs::read(&sample.path).unwrap();
     let is_damaged = |sample: &Sample| matches!(sample.resume(), Err(MapError::Damaged(_)));
@@ -217,7 +217,7 @@ fn a_file_that_is_missing_empty_cut_short_or_unfinished_is_damaged() {
 }
 
 #[test]
-fn damaged_copies_are_refused() {
+fn importing_a_truncated_or_corrupted_export_fails_or_yields_the_original_pairs() {
     let (rng, mut map) = (&mut Rng::with_seed(1), Map::default());
     for number in 0..20_u8 {
         map.set(&[number], Some(&[number; 3])).unwrap();
@@ -249,7 +249,7 @@ fn damaged_copies_are_refused() {
 }
 
 #[test]
-fn maps_are_deleted_once_they_are_neither_named_nor_used() {
+fn map_files_are_deleted_when_neither_retained_nor_open() {
     let folder = TempDir::new().unwrap();
     let maps = maps_in(&folder, Flushing::ByHand);
     let [named, used, other] = [(); 3].map(|()| maps.create().unwrap());
@@ -261,7 +261,7 @@ fn maps_are_deleted_once_they_are_neither_named_nor_used() {
 }
 
 #[test]
-fn entries_that_may_not_be_committed_do_not_reach_a_file() {
+fn writes_to_an_existing_map_are_not_flushed_when_only_new_maps_may_flush() {
     let sample = Sample::new(1_000, false);
     let maps = maps_in(&sample.folder, Flushing::OnlyNew);
     let (mut map, _) = maps.resume(sample.id).unwrap();

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_of_any_size_come_back_newest_first() {
+    fn undo_records_of_any_size_are_returned_newest_first() {
         let (mut rng, mut undo) = (fastrand::Rng::with_seed(1), Undo::default());
         let mut model: Vec<(Vec<u8>, Option<Vec<u8>>)> = Vec::new();
         for step in 0..=u8::MAX {

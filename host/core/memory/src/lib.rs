@@ -87,13 +87,13 @@ mod tests {
     const MEMINFO: (&str, &str) = ("proc/meminfo", "MemTotal:   8388608 kB\nMemFree: 1 kB\n");
 
     #[test]
-    fn without_cgroups_the_machine_is_the_limit() {
+    fn without_cgroups_the_memory_limit_is_the_total_ram() {
         assert_eq!(limit_with(&[MEMINFO]), Some(8 * GIB));
         assert_eq!(limit_with(&[]), None);
     }
 
     #[test]
-    fn the_lowest_limit_of_all_ancestors_counts() {
+    fn the_memory_limit_is_the_lowest_of_a_cgroup_and_its_ancestors() {
         let v2 = [
             MEMINFO,
             (

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn traffic_is_the_sum_of_the_chosen_routes() {
+    fn traffic_totals_include_only_the_selected_routes() {
         let http = HttpMetrics::default();
         for (route, status) in [
             ("/a", 200),
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_counts_until_it_is_dropped() {
+    fn the_connection_gauge_rises_on_connect_and_falls_on_drop() {
         let http = HttpMetrics::default();
         let open = http.connect();
         assert!(text(&http).contains("rkv_http_connections 1"));

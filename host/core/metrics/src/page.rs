@@ -166,7 +166,7 @@ mod tests {
     use crate::{counter, histogram};
 
     #[test]
-    fn a_page_is_written_in_the_text_format() {
+    fn metrics_are_encoded_in_the_prometheus_text_format() {
         let mut page = Page::default();
         page.flag("up", "Whether it is up.", true);
         page.index("applied", "None yet.", None);
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn recorders_of_one_metric_are_told_apart_by_a_label() {
+    fn histograms_with_the_same_name_share_one_type_line_and_differ_by_label() {
         let recorders = [1, 2].map(|peer| (peer, histogram("trip", "How long.", vec![1.0])));
         recorders[1].1.observe(0.5);
         let mut page = Page::default();

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_has_figures() {
+    fn process_metrics_include_cpu_memory_start_time_descriptors_and_allocations() {
         let mut page = Page::default();
         write_process(&mut page);
         let text = page.encode().unwrap();

@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pipe_that_nobody_reads_costs_whole_lines_which_are_counted() {
+    fn a_full_stderr_pipe_drops_whole_lines_and_reports_their_number() {
         let ((reader, writer), (report, reports)) = (io::pipe().unwrap(), channel());
         let queue = Queue::start(writer, move |lost| report.send(lost).unwrap()).unwrap();
         let count = 3 * MAX_WAITING_BYTES as u64 / 1_000;

@@ -283,7 +283,7 @@ mod tests {
     use crate::tls::provider;
 
     #[test]
-    fn a_certificate_says_what_it_was_made_for() {
+    fn an_issued_certificate_has_the_requested_names_and_is_valid_for_a_year() {
         let authority = found("rkv test").unwrap();
         let names = ["node-1", "::1", "10.0.0.1"].map(str::to_owned);
         let issued = issue(&authority, Purpose::Server, "Zoë", &names).unwrap();
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewed_certificate_has_the_key_and_the_generation_of_its_user() {
+    fn a_renewed_user_certificate_keeps_the_key_and_has_the_requested_generation() {
         let authority = found("rkv test").unwrap();
         let root = Contents::all_of(&authority.certificate).next().unwrap();
         let first = issue(&authority, Purpose::User(0), "ann", &[]).unwrap();
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn no_clock_decides_on_authorities_and_members() {
+    fn ca_node_and_member_certificates_never_expire() {
         let authority = found("rkv test").unwrap();
         let issued = [Purpose::Node, Purpose::User(MEMBER)]
             .map(|purpose| issue(&authority, purpose, "a", &[]).unwrap().certificate());
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fingerprint_vouches_only_for_the_first_certificate_of_a_file() {
+    fn a_fingerprint_matches_only_the_first_certificate_of_a_pem_file() {
         let [first, second] = [(); 2].map(|()| found("a").unwrap().certificate);
         let both = format!("{first}{second}");
         let [of_first, of_second] = [&first, &second].map(|pem| fingerprint(pem).unwrap());

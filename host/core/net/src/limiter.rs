@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_oldest_pending_connection_makes_room_when_all_slots_are_taken() {
+    async fn the_oldest_pending_connection_is_evicted_when_all_slots_are_taken() {
         let limiter = ConnectionLimiter::new(2);
         let established = admit(&limiter, 1).unwrap();
         established.establish();
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_whose_first_request_has_just_arrived_stays_open() {
+    async fn eviction_spares_a_connection_whose_first_request_has_just_arrived() {
         let limiter = ConnectionLimiter::new(2);
         let first = admit(&limiter, 1).unwrap();
         let second = admit(&limiter, 2).unwrap();
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_whose_connections_are_all_in_use_gets_no_more() {
+    fn an_address_at_its_limit_of_established_connections_is_refused() {
         let limiter = ConnectionLimiter::new(2);
         let slot = admit(&limiter, 1).unwrap();
         slot.establish();
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_network_is_one_source() {
+    fn addresses_in_the_same_ipv6_network_count_as_one_source() {
         let of = |text: &str| network_of(text.parse().unwrap());
         assert_eq!(of("2001:db8::1"), of("2001:db8::ffff:1"));
         assert_ne!(of("2001:db8::1"), of("2001:db8:0:1::1"));

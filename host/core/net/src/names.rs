@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lookup_outlasts_its_caller_and_serves_the_next_caller() {
+    async fn a_dns_lookup_continues_after_its_caller_times_out_and_serves_the_next_caller() {
         let (names, answer) = names();
         let mut changes = names.changes();
         for _ in 0..3 {
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_remembered_address_serves_until_the_name_has_a_new_one() {
+    async fn a_cached_address_is_used_until_the_name_resolves_to_a_new_address() {
         let (names, answer) = names();
         names.remember([("a".to_owned(), at(1, 0))].into());
         answer.send(None).unwrap();

@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_replaced_once_its_key_is_there_too() {
+    fn a_new_certificate_is_loaded_only_when_its_matching_key_is_present() {
         let folder = tempfile::tempdir().unwrap();
         let files = TlsFiles {
             certificate: folder.path().join("node.crt"),
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn the_error_names_the_invalid_file() {
+    fn an_invalid_certificate_or_key_file_gives_an_error_with_the_cause() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         let files = TlsFiles {

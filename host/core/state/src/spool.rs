@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn later_blocks_go_to_a_file_without_a_name() {
+    fn blocks_beyond_the_memory_limit_spill_to_an_unnamed_temporary_file() {
         let folder = tempfile::tempdir().unwrap();
         let (spool, blocks) = filled(folder.path());
         assert_eq!(spool.written, 3 << 20);
@@ -133,14 +133,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_lost_if_the_disk_fails() {
+    fn blocks_stay_readable_if_the_spool_file_cannot_be_created() {
         let folder = tempfile::tempdir().unwrap();
         let (spool, blocks) = filled(&folder.path().join("missing"));
         assert!(read(&spool).unwrap() == blocks);
     }
 
     #[test]
-    fn damage_is_found() {
+    fn reading_a_corrupted_spool_file_fails() {
         let folder = tempfile::tempdir().unwrap();
         let (spool, _) = filled(folder.path());
         spool.file.as_ref().unwrap().write_all_at(b"x", 7).unwrap();

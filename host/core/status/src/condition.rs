@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn each_check_has_its_meaning_in_the_health_of_etcd() {
+    fn each_failed_check_maps_to_the_expected_etcd_health_error() {
         let (no_leader, error) = (Some("RAFT NO LEADER"), Some("RANGE ERROR:why"));
         let table = [
             (Check::Running, error, error),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_by_choice_is_healthy_and_not_ready() {
+    fn a_learner_awaiting_manual_promotion_is_healthy_but_not_ready() {
         let learner = Condition {
             awaits_promotion: true,
             ..failing(Check::Voter)
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_counts_unless_it_is_excluded() {
+    fn an_alarm_fails_the_health_check_unless_excluded() {
         let both = Condition {
             refuses_puts: true,
             ..failing(Check::Digest)

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_is_ready_is_alive_too() {
+    fn the_readiness_checks_include_all_liveness_checks() {
         assert!(Check::LIVE.iter().all(|live| Check::READY.contains(live)));
     }
 }

@@ -280,7 +280,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lag_counts_entries_from_the_first_on() {
+    fn the_lag_is_the_number_of_entries_behind_and_is_never_negative() {
         assert_eq!(lag(None, None), 0);
         assert_eq!(lag(Some(0), None), 1);
         assert_eq!(lag(Some(7), Some(5)), 2);

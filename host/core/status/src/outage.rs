@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_proxy_that_only_accepts_connections_is_no_running_node() {
+    async fn a_proxy_that_accepts_and_closes_connections_does_not_count_as_a_running_node() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap().to_string();
         let close = async { drop(listener.accept().await) };
@@ -197,13 +197,13 @@ mod tests {
     }
 
     #[test]
-    fn only_another_leader_disproves_an_outage() {
+    fn an_outage_is_reported_unless_another_node_is_the_leader() {
         assert!(outage(&[1, 2], 1).is_some());
         assert!(outage(&[1, 2], 2).is_none());
     }
 
     #[test]
-    fn the_commands_name_the_silent_nodes_and_the_longest_log() {
+    fn suggested_commands_name_the_unresponsive_nodes_and_the_node_with_the_longest_log() {
         let steps = outage(&[1, 2], 0).unwrap().steps;
         let commands: Vec<String> = steps.into_iter().filter_map(|step| step.command).collect();
         let expected = [

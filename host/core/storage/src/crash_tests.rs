@@ -72,7 +72,7 @@ fn acknowledged_data_survives_a_power_failure_at_any_operation() {
 
 /// The next process sees data that the killed one had not synced. It must sync what it relies on.
 #[test]
-fn data_that_a_restarted_node_reports_survives_a_power_failure() {
+fn data_read_after_a_process_restart_survives_a_power_failure() {
     every_operation(Fault::Power, |node| {
         node.run_until_failure();
         node.restart();
@@ -92,7 +92,7 @@ fn data_that_a_restarted_node_writes_survives_a_power_failure() {
 }
 
 #[test]
-fn a_repeated_operation_survives_a_power_failure() {
+fn an_operation_retried_after_an_io_error_survives_a_power_failure() {
     for fault in [Fault::Once, Fault::Full] {
         every_operation(fault, |node| {
             let failed = node.run_until_failure();
@@ -124,7 +124,7 @@ fn acknowledged_data_survives_a_failed_operation() {
 
 /// Proves that the tests above can fail.
 #[test]
-fn a_disk_that_ignores_syncs_is_detected() {
+fn the_crash_test_detects_a_disk_that_ignores_syncs() {
     let mut node = Node::new("a disk that ignores syncs".to_owned());
     node.files.lie();
     node.run_until_failure();

@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_in_use_is_refused_by_name_and_free_again_after_a_drop() {
+    fn a_locked_directory_is_refused_with_its_path_until_the_lock_is_dropped() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("node-1");
         let first = DataDir::open(&path).unwrap();
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_owner_may_look_inside() {
+    fn data_directories_are_created_with_mode_0700() {
         let temp = tempfile::tempdir().unwrap();
         let dir = DataDir::open(temp.path().join("a/b")).unwrap();
         for path in [dir.path(), dir.path().parent().unwrap(), &dir.snapshots()] {

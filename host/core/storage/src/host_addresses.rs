@@ -57,7 +57,7 @@ mod tests {
     use crate::Database;
 
     #[test]
-    fn addresses_of_both_families_outlast_a_restart() {
+    fn ipv4_and_ipv6_addresses_survive_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         let open = || Database::open(folder.path().join("node.redb")).unwrap();
         assert_eq!(open().host_addresses().unwrap(), HostAddresses::default());

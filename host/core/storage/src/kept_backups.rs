@@ -135,7 +135,7 @@ mod tests {
     use crate::SnapshotStore;
 
     #[test]
-    fn a_backup_outlasts_a_restart_for_a_week_and_other_files_stay() {
+    fn a_kept_backup_is_deleted_after_a_week_and_unrelated_files_are_not() {
         let folder = tempfile::tempdir().unwrap();
         let dir = DataDir::open(folder.path()).unwrap();
         let store = SnapshotStore::open(&dir).unwrap();

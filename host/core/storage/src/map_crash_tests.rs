@@ -113,7 +113,7 @@ impl Run {
 const FAULTS: [Fault; 3] = [Fault::Power, Fault::Full, Fault::Once];
 
 #[test]
-fn a_flush_is_whole_or_absent_after_a_fault_at_any_write() {
+fn a_flush_is_atomic_under_a_fault_at_any_write() {
     for fault in FAULTS {
         let tried = (0..).take_while(|&operations| {
             let mut run = Run::new();
@@ -130,7 +130,7 @@ fn a_flush_is_whole_or_absent_after_a_fault_at_any_write() {
 
 #[test]
 #[ignore = "needs much time"]
-fn a_file_shrinks_under_writes_and_survives_a_fault_at_any_write_of_that() {
+fn shrinking_a_file_during_writes_survives_a_fault_at_any_step() {
     let size = |run: &Run| run.map.file().unwrap().usage().file_bytes;
     let shrink = |fault, operations| {
         let mut run = Run::new();

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn markers_survive_a_power_failure_in_their_released_format() {
+    fn marker_files_keep_their_released_format_and_survive_a_power_failure() {
         let (files, old, new) = (TestFiles::new(), ClusterId([1; 16]), ClusterId([2; 16]));
         let survives = |name: &str, text: &str| {
             for seed in 0..16 {
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_marker_is_not_a_missing_one() {
+    fn an_unreadable_marker_file_is_an_error_and_not_treated_as_missing() {
         let damages: [fn(&Path) -> io::Result<()>; 4] = [
             |path| fs::write(path, ""),
             |path| fs::write(path, [0xff]),

@@ -178,7 +178,7 @@ mod tests {
     ];
 
     #[test]
-    fn foreign_files_neither_hinder_a_start_or_a_restore_nor_are_deleted() {
+    fn unrelated_files_do_not_block_a_start_or_restore_and_are_not_deleted() {
         let temp = tempfile::tempdir().unwrap();
         let paths = FOREIGN.map(|name| temp.path().join(name));
         for path in &paths {

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_is_repeated_and_a_sync_is_not() {
+    fn on_a_full_disk_a_write_is_retried_but_a_sync_is_not() {
         let file = WaitingFile {
             file: Crowded::default(),
             name: "log.wal",

@@ -369,7 +369,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_malformed_line_is_named() {
+    fn a_malformed_line_is_reported_with_its_line_number() {
         for (file, line) in [
             ("cal x", 1),
             ("\n# a\nanswer 1", 3),
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_runs_beside_the_store_and_a_wrong_expectation_fails() {
+    fn a_calls_file_runs_a_rule_against_the_store_and_reports_the_line_that_fails() {
         let engine = Engine::new(None).unwrap();
         let load = |wasm| engine.load(wasm, MAX_MODULE_BYTES).unwrap();
         let quota = rkv_bundled::RULES

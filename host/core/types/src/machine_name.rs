@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_need_no_encoding() {
+    fn only_short_url_safe_names_other_than_main_are_valid() {
         for good in ["jobs", "a", "7", "Rate-Limits_2.eu", &"x".repeat(64)] {
             assert_eq!(good.parse::<MachineName>().unwrap().as_str(), good);
         }

@@ -31,7 +31,7 @@ mod tests {
 
     /// These values decide on results.
     #[test]
-    fn only_outsiders_get_less_fuel() {
+    fn only_app_users_and_visitors_get_a_reduced_fuel_limit() {
         let fuel = |caller| [1_000, 10_000_000_000, 40_000_000_000].map(|it| fuel_of(caller, it));
         for caller in ["\0user:app:ann", "\0visitor:1"] {
             assert_eq!(fuel(Some(caller)), [1_000, 500_000_000, 2_000_000_000]);

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn edits_set_and_remove_within_a_limit() {
+    fn edits_set_and_remove_settings_and_refuse_oversized_or_invalid_values() {
         let apply = |name: &str, value: Option<&str>| {
             let edits = Edits([(name.to_owned(), value.map(str::to_owned))].into());
             edits.apply_to([("a".to_owned(), "1".to_owned())].into(), 8)

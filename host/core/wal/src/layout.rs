@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_with_the_id_of_another_file_is_ignored() {
+    fn an_extent_header_with_the_id_of_another_file_is_ignored() {
         let max = LogId {
             term: u64::MAX,
             index: u64::MAX,

@@ -117,7 +117,7 @@ fn an_incomplete_last_frame_is_dropped_and_a_damaged_one_is_an_error() {
 }
 
 #[test]
-fn a_commit_overwrites_the_rest_of_its_last_page_and_no_more() {
+fn a_commit_zero_fills_the_rest_of_its_last_page_and_nothing_beyond() {
     let file = log_of(1);
     let mut wal = open(&file).unwrap();
     let (page_end, mut around) = (SUPERBLOCK + 4_096, [b'x'; 2]);
@@ -129,7 +129,7 @@ fn a_commit_overwrites_the_rest_of_its_last_page_and_no_more() {
 }
 
 #[test]
-fn a_purge_beyond_the_last_entry_is_kept() {
+fn a_purge_beyond_the_last_entry_survives_reopening() {
     let file = log_of(0);
     let purged = LogId { term: 3, index: 40 };
     let mut frame = Frame::default();
@@ -148,7 +148,7 @@ fn a_purge_beyond_the_last_entry_is_kept() {
 
 /// The header of an extent and its first frame share one sync, so either may reach the disk alone.
 #[test]
-fn a_first_frame_without_its_extent_header_is_dropped_unless_it_has_a_receipt() {
+fn a_missing_extent_header_is_an_error_only_if_the_first_commit_had_completed() {
     let file = log_of(1);
     file.write_all_at(&[0; 500], SUPERBLOCK).unwrap();
     assert!(open(&file).is_err());
@@ -157,7 +157,7 @@ fn a_first_frame_without_its_extent_header_is_dropped_unless_it_has_a_receipt() 
 }
 
 #[test]
-fn a_lost_block_is_refused_or_harmless() {
+fn a_log_with_a_zeroed_block_fails_to_open_or_reads_back_intact() {
     for commits in [6, 15, 16, 20, 31, 40] {
         let file = log_of(commits);
         let written = entries(&open(&file).unwrap());

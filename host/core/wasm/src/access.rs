@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_only_the_host_reads_cost_fuel_once_the_map_is_bounded() {
+    fn bytes_that_only_the_host_reads_cost_fuel_if_the_map_is_bounded() {
         for (is_bounded, extra) in [(false, 0), (true, MIB as u64 / 8)] {
             let mut access = begun(Call::Write, is_bounded, u64::MAX, &[0, MIB, MIB]);
             let ((_, more), fuel) = access.scan(Span::default(), 1, u32::MAX).unwrap();
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_depends_on_its_pairs_and_on_the_next_one() {
+    fn the_read_range_of_a_scan_page_covers_its_pairs_and_the_next_pair() {
         for (backwards, expected) in [(false, (vec![], Some(vec![2, 0]))), (true, (vec![3], None))]
         {
             let mut access = begun(Call::Query, true, u64::MAX, &[0; 6]);

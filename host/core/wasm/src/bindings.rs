@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_start_during_which_the_system_refuses_memory_is_an_error_of_the_node() {
+    fn a_system_allocation_failure_during_instantiation_is_a_node_fault() {
         let engine = wasmtime::Engine::new(wasmtime::Config::new().consume_fuel(true)).unwrap();
         let empty = Component::new(&engine, b"\0asm\x0d\0\x01\0").unwrap();
         let pre = Linker::new(&engine).instantiate_pre(&empty).unwrap();

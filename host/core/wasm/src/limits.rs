@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_by_the_system_is_recorded() {
+    fn a_failed_system_allocation_is_recorded_by_the_limiter() {
         let mut limiter = limiter();
         assert!(limiter.memory_growing(0, 10, None).unwrap());
         limiter
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_are_counted_over_all_tables() {
+    fn the_table_element_limit_applies_to_the_sum_of_all_tables() {
         let mut limiter = limiter();
         assert!(limiter.table_growing(0, 6, None).unwrap());
         assert!(!limiter.table_growing(0, 6, None).unwrap());

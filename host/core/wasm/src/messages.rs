@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stack_of_a_script_replaces_that_of_its_interpreter() {
+    fn the_last_error_shows_the_script_traceback_instead_of_the_interpreter_stack() {
         let (messages, trap) = (Messages::default(), "trap: unreachable\n  at function 7");
         let python = "Traceback:\n  File \"app.py\", line 3\nKeyError";
         for (own, expected) in [

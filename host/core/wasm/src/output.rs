@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_are_joined_to_lines_of_bounded_length() {
+    fn partial_writes_are_joined_into_lines_of_bounded_length() {
         let found = logged(|output| {
             output.write(Stream::Output, b"one\r\ntw");
             output.write(Stream::Error, b"bad \xff\n");
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_message_of_a_trap_outlasts_a_flood() {
+    fn the_error_message_before_a_trap_is_logged_despite_excessive_output() {
         let found = logged(|output| {
             for number in 0..10_000 {
                 let line = format!("{}\n", "x".repeat(number % 1_500));

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_last_section_is_a_script_and_only_if_it_is_whole() {
+    fn a_script_is_extracted_only_from_a_complete_last_section() {
         let (code, section) = (b"\0asm\x0d\0\x01\0\0\x02\x01a", b"\0\x0d\x0arkv:scriptab");
         let module = [&code[..], section].concat();
         assert_eq!(split_script(&module), (&code[..], &b"ab"[..]));

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_is_the_one_in_the_lock_file() {
+    fn the_wasmtime_version_constant_matches_cargo_lock() {
         let lock = include_str!("../../../../Cargo.lock");
         let entry = format!("name = \"wasmtime\"\nversion = \"{WASMTIME_VERSION}\"\n");
         assert!(
@@ -87,14 +87,14 @@ mod tests {
     }
 
     #[test]
-    fn the_interface_is_the_one_in_the_wit_package() {
+    fn the_interface_constant_matches_the_wit_package_name() {
         let wit = include_str!("../../../../wit/fsm.wit");
         assert!(wit.contains(&format!("package {INTERFACE};")));
     }
 
     /// A different value would split clusters during an upgrade.
     #[test]
-    fn the_fingerprint_does_not_change() {
+    fn the_engine_settings_fingerprint_does_not_change() {
         let fingerprint = ModuleId(fingerprint()).to_string();
         assert_eq!(
             fingerprint,

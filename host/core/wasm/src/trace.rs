@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_written_keys_stand_for_all() {
+    fn too_many_written_keys_are_treated_as_a_write_to_all_keys() {
         let mut written = Written::default();
         assert_eq!(written.take(), None);
         written.add(b"a");

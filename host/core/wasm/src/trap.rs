@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn deterministic_traps_have_a_kind() {
+    fn each_deterministic_wasmtime_trap_maps_to_its_trap_kind() {
         for (trap, kind) in [
             (Trap::UnreachableCodeReached, TrapKind::Unreachable),
             (Trap::MemoryOutOfBounds, TrapKind::MemoryOutOfBounds),
@@ -157,14 +157,14 @@ mod tests {
     }
 
     #[test]
-    fn traps_that_depend_on_the_node_stop_it() {
+    fn nondeterministic_traps_are_classified_as_node_faults() {
         for trap in [Trap::Interrupt, Trap::CannotEnterComponent] {
             assert!(matches!(classify(trap), Fault::Node(_)), "{trap}");
         }
     }
 
     #[test]
-    fn unknown_errors_stop_the_node() {
+    fn unknown_errors_are_classified_as_node_faults() {
         assert_eq!(
             classify(wasmtime::Error::msg("mmap failed")),
             Fault::Node("mmap failed".to_owned())
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trap_after_a_refused_request_is_a_memory_fault() {
+    fn a_trap_after_a_refused_allocation_is_a_memory_fault() {
         let error = wasmtime::Error::from(Trap::UnreachableCodeReached);
         assert_eq!(Fault::classify(&error, true), Fault::Memory);
         let error = wasmtime::Error::from(Trap::Interrupt);
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn shortened_text_ends_between_characters() {
+    fn text_is_truncated_at_a_character_boundary() {
         assert_eq!(shorten("aé", 2), "a");
         assert_eq!(shorten("aé", 3), "aé");
         assert_eq!(shorten("", 3), "");

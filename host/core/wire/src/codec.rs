@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_keeps_fields_that_this_build_does_not_know() {
+    fn node_info_keeps_unknown_fields_when_decoded_and_encoded_again() {
         let node = NodeInfo {
             raft_addr: "a:1".to_owned(),
             ..NodeInfo::default()
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn byte_strings_are_not_copied() {
+    fn decoding_does_not_copy_byte_strings() {
         let command = schema::Command {
             bytes: Bytes::from(vec![7; 1000]),
             ..schema::Command::default()

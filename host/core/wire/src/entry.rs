@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_for_one_machine() {
+    fn an_entry_addressed_to_a_machine_round_trips_and_nested_addressing_is_malformed() {
         let name = "jobs".parse().expect("a name");
         let add = Proposal::AddMachine { machine: name };
         let name = "jobs".parse().expect("a name");
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_of_an_unknown_kind_is_forwarded_without_changes() {
+    fn an_entry_of_an_unknown_kind_round_trips_as_an_unknown_proposal() {
         let read = read_back(versions::next_entry());
         assert_eq!(proposal_of(&read), Some(&Proposal::Unknown));
     }

@@ -86,7 +86,7 @@ fn compare<M: Message + Default + Debug>(descriptor: &MessageDescriptor) {
 }
 
 #[test]
-fn the_messages_are_equal() {
+fn the_rust_message_types_match_the_proto_file() {
     let pool = pool();
     let mut left: BTreeSet<String> = pool.all_messages().map(|it| it.name().to_owned()).collect();
     macro_rules! compare {
@@ -108,7 +108,7 @@ fn the_messages_are_equal() {
 }
 
 #[test]
-fn the_refusals_are_equal() {
+fn the_rust_refusal_codes_match_the_proto_enum() {
     let refusals = pool()
         .get_enum_by_name("rkv.kv.v2.Refusal")
         .expect("the enum");

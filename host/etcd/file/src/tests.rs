@@ -61,7 +61,7 @@ fn checked(file: Vec<u8>) -> Result<Checked, Error> {
 }
 
 #[test]
-fn versions_become_keys_and_a_history() {
+fn etcd_key_versions_are_imported_as_current_keys_leases_and_a_change_history() {
     let writes = [
         (2, "old", Some(("1", 0))),
         (3, "b", Some(("1", 0))),
@@ -94,7 +94,7 @@ fn versions_become_keys_and_a_history() {
 }
 
 #[test]
-fn random_histories_are_the_same_after_an_export() {
+fn random_histories_round_trip_through_export_and_import() {
     let large = "v".repeat(40_000);
     let keys: Vec<String> = (0..30).map(|number| format!("key {number}")).collect();
     for seed in 0..20 {
@@ -132,7 +132,7 @@ fn random_histories_are_the_same_after_an_export() {
 }
 
 #[test]
-fn a_compaction_that_has_dropped_its_own_changes_leaves_no_older_revision_readable() {
+fn import_starts_after_the_compacted_revision_if_its_changes_were_dropped() {
     let writes = [(2, "a", Some(("1", 0))), (5, "b", Some(("1", 0)))];
     for (count, in_etcd) in [(1, 4), (2, 5)] {
         let file = || database(&writes[..count], 4, &[], &Auth::default());
@@ -160,7 +160,7 @@ fn a_fingerprint_depends_on_the_current_keys_and_the_users_but_not_on_the_histor
 }
 
 #[test]
-fn an_export_skips_lost_revisions_and_keeps_the_expiry_of_a_single_key() {
+fn an_export_skips_lost_revisions_and_keeps_the_remaining_ttl_of_a_per_key_lease() {
     let file = database(&[(2, "a", Some(("1", 8)))], 1, &[7, 8], &Auth::default());
     let mut items = items_of(file).unwrap();
     let Kind::Lease(lease) = &mut items[3] else {
@@ -183,7 +183,7 @@ fn an_export_skips_lost_revisions_and_keeps_the_expiry_of_a_single_key() {
 }
 
 #[test]
-fn the_limits_of_the_history_grow_to_hold_it() {
+fn the_history_limits_are_raised_to_fit_the_imported_history() {
     let large = Counts {
         changes: 300_000,
         ..Counts::default()
@@ -196,7 +196,7 @@ fn the_limits_of_the_history_grow_to_hold_it() {
 }
 
 #[test]
-fn only_bcrypt_hashes_move_with_their_users() {
+fn users_keep_their_password_hash_only_if_the_hash_is_bcrypt() {
     let bcrypt = format!("$2a$10${}", "a".repeat(53));
     for (hash, moved) in [(&bcrypt[..], true), ("$argon2id$v=19$m=8", false)] {
         let auth = some_users(hash);
@@ -212,7 +212,7 @@ fn only_bcrypt_hashes_move_with_their_users() {
 }
 
 #[test]
-fn the_backup_is_used_only_until_etcd_changes_the_file() {
+fn the_backup_embedded_in_an_export_is_ignored_once_etcd_has_changed_the_file() {
     let changed = database(&[], 1, &[], &Auth::default());
     let file = exported(&items_of(changed.clone()).unwrap(), &Auth::default()).unwrap();
     let backup_in = |file: &[u8]| EtcdFile::open(file.to_vec()).unwrap().unwrap().backup();
@@ -268,7 +268,7 @@ fn damaged_and_foreign_files_are_refused_with_their_cause() {
 }
 
 #[test]
-fn a_state_in_another_format_is_not_exported() {
+fn exporting_a_state_with_a_missing_item_fails() {
     let file = database(&[(2, "a", Some(("1", 0)))], 1, &[], &Auth::default());
     let items = items_of(file).unwrap();
     for missing in 0..items.len() {

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn only_writes_that_are_later_and_were_not_replaced_count() {
+    fn the_first_unapplied_write_ignores_applied_overwritten_and_non_write_entries() {
         let bytes = log(&[(1, PUT), (2, OF_V2), (3, LEASE_GRANT), (4, PUT), (5, PUT)]);
         let firsts = [0, 1, 4, 5].map(|applied| first(&bytes, applied));
         assert_eq!(firsts, [Some(1), Some(4), Some(5), None]);
@@ -159,13 +159,13 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_ends_before_its_database_proves_nothing() {
+    fn an_empty_wal_or_one_that_ends_before_the_applied_index_is_assumed_to_have_writes() {
         assert_eq!(first(&log(&[(1, LEASE_GRANT), (2, PUT)]), 3), Some(1));
         assert_eq!(first(&[0; 64], 0), Some(1));
     }
 
     #[test]
-    fn a_folder_above_the_log_is_no_empty_log() {
+    fn a_parent_folder_of_the_wal_is_an_error_and_not_an_empty_wal() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("lost+found")).unwrap();
         assert_eq!(first_write_after(folder.path(), 1).unwrap(), None);

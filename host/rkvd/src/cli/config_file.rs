@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_read_as_flags_would_have_them() {
+    fn toml_values_are_converted_to_flag_values_with_their_line_numbers() {
         let text = "# a comment\nid = 0x10\n\njoin = ['a:1', \"b:2\"]\nlog-format = 'json'\n";
         let settings = parse(text).unwrap();
         assert_eq!(settings.len(), 3);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_another_type_is_refused_with_the_right_one() {
+    fn a_value_of_the_wrong_type_is_refused_with_the_expected_type() {
         refused("id = '1'", &["id takes an integer", "string"]);
         refused("heartbeat-ms = 1.5", &["heartbeat-ms", "float"]);
         refused("raft-addr = 10001", &["a string", "integer"]);

@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_needs_its_id_and_a_check_does_not() {
+    fn running_a_node_requires_an_id_but_fsm_check_does_not() {
         assert!(matches!(parse(&["--id", "1"]), Ok(Invocation::Node(_))));
         assert_eq!(parse(&[]).unwrap_err(), ErrorKind::MissingRequiredArgument);
         assert!(matches!(
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_takes_no_flags_of_a_node() {
+    fn fsm_check_refuses_node_flags() {
         for arguments in [
             ["--id", "1", "fsm", "check", "my.wasm"],
             ["fsm", "check", "my.wasm", "--id", "1"],
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_needs_a_file_and_bounds_its_work() {
+    fn fsm_check_requires_a_file_and_limits_the_count_flag() {
         assert_eq!(
             parse(&["fsm", "check"]).unwrap_err(),
             ErrorKind::MissingRequiredArgument

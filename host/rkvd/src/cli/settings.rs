@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_go_before_the_file_and_the_file_before_defaults() {
+    fn flags_override_the_config_file_and_the_file_overrides_defaults() {
         let (_folder, path) =
             file("id = 7\nraft-addr = 'a:1'\nheartbeat-ms = 50\njoin = ['b:2', 'c:3']\n");
         let described = describe(&["--config", &path, "--heartbeat-ms", "60", "--join", "d:4"]);
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn the_output_is_a_file_with_the_same_settings() {
+    fn printed_settings_load_as_a_config_file_with_the_same_values() {
         let odd = "a \"quoted\" \\ folder = # x";
         let arguments = ["--id=3", "--data-dir", odd, "--join=a:1,b:2", "--log=debug"];
         let first = describe(&arguments);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_in_the_file_takes_the_place_of_an_id() {
+    fn a_config_file_with_a_name_needs_no_id() {
         let arguments = ["--name", "a", "--initial-cluster", "a=one:7,b=two:7"];
         let (_folder, path) = file(&settings(&arguments).describe().unwrap());
         let config = settings(&["--config", &path]).config().unwrap();
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_is_not_known_yet_is_not_made_up() {
+    fn the_advertised_address_is_printed_as_unset_when_the_port_is_zero() {
         let arguments = ["--id", "1", "--raft-addr", "127.0.0.1:0"];
         let text = settings(&arguments).describe().unwrap();
         assert!(text.contains("# raft-advertise-addr is not set"), "{text}");
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contradiction_names_the_line_that_it_is_from() {
+    fn a_conflicting_setting_is_reported_with_its_config_file_line() {
         let (_folder, path) = file("id = 1\nheartbeat-ms = 400\n");
         let refused = |arguments: &[&str]| {
             let error = settings(arguments).config().unwrap_err().to_string();

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn each_flag_answers_nonsense_with_its_valid_values() {
+    fn an_invalid_flag_value_reports_the_flag_and_its_valid_values() {
         for arg in Flags::command().get_arguments() {
             let name = arg.get_long().unwrap();
             let is_path = arg.get_value_parser().type_id() == TypeId::of::<PathBuf>();
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_near_miss_of_a_variable_gets_a_warning() {
+    fn only_a_likely_misspelt_environment_variable_gets_a_warning() {
         let names = ["RKV_TLS_CRET", "RKV_TLS_CERT", "RKV_ENDPOINTS", "RKV_PORT"];
         let variables = names.map(|name| (name.to_owned(), "x".to_owned()));
         let warnings = misspelt_variables(&Flags::command(), &variables);

@@ -239,7 +239,7 @@ mod tests {
     use crate::cli::config_of;
 
     #[test]
-    fn other_hosts_are_served_only_with_authentication_on_both_ports() {
+    fn listening_beyond_loopback_requires_authentication_or_the_insecure_flag() {
         let empty = Protection::default();
         let open = Protection {
             has_data: true,

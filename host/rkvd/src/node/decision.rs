@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn each_start_has_its_plan() {
+    fn flags_and_stored_state_decide_whether_a_node_bootstraps_joins_or_stays_out() {
         let again_by_name = || Some(Joining::AgainByName);
         let again_by_id = || Some(Joining::AgainById(vec!["b:1".into()]));
         for (words, stays_out, founds, joining) in [
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn each_refusal_has_its_cause() {
+    fn a_refused_start_reports_its_cause() {
         for (words, cause) in [
             ("unopened second etcd@1", "was called"),
             ("unopened etcd@1", "has the data of etcd"),

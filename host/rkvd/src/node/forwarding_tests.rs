@@ -74,7 +74,7 @@ async fn write_until(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_forwards_a_write_once_and_its_outcome_is_exact() {
+async fn forwarded_writes_report_accurate_outcomes_even_during_leader_changes() {
     let dir = tempfile::tempdir().expect("a folder");
     let first = start(1, dir.path(), Vec::new()).await;
     let addr = first.consensus.node.local.http_addr.clone();

@@ -59,7 +59,7 @@ mod tests {
 
     /// As a node that was stopped during its join, after a snapshot from before an upgrade of its cluster.
     #[test]
-    fn a_directory_that_this_release_has_created_may_have_only_old_entries() {
+    fn a_directory_created_by_this_release_is_accepted_with_only_old_log_versions() {
         let temp = tempfile::tempdir().unwrap();
         let restoration = Restoration::begin(temp.path(), 1).unwrap();
         let meta = SnapshotMeta {

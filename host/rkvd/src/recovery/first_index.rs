@@ -29,7 +29,7 @@ mod tests {
     const DAY_MS: u64 = 24 * 3_600_000;
 
     #[test]
-    fn the_distance_grows_with_the_time_since_the_last_entry() {
+    fn the_index_gap_after_a_restore_grows_with_the_time_since_the_last_entry() {
         let at = |now_ms| first_index_after(500, DAY_MS, now_ms);
         assert_eq!(at(DAY_MS), 500 + MIN_DISTANCE);
         assert_eq!(at(DAY_MS + 1), at(DAY_MS) + ENTRIES_PER_MS);
@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_clock_leaves_a_bounded_distance() {
+    fn the_index_gap_after_a_restore_stays_bounded_with_a_wrong_clock() {
         let behind = first_index_after(500, 3 * DAY_MS, DAY_MS);
         assert_eq!(behind, 500 + MIN_DISTANCE);
         assert_eq!(
@@ -49,7 +49,7 @@ mod tests {
 
     /// JSON clients read numbers as doubles, which are exact up to 2^53.
     #[test]
-    fn weekly_restores_for_fifty_years_stay_below_2_to_the_53() {
+    fn the_log_index_stays_below_2_to_the_53_after_fifty_years_of_weekly_restores() {
         let mut index = 0;
         let mut now_ms = 1_800_000_000_000;
         for _ in 0..50 * 52 {

@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_must_not_switch_authentication_off_unnoticed() {
+    fn a_snapshot_that_lacks_the_enabling_of_authentication_is_detected() {
         let at = |auth_revision, is_auth_enabled| Position {
             revision: 5,
             auth_revision,

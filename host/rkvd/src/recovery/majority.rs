@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn learners_copies_and_wiped_nodes_do_not_count_towards_the_majority() {
+    fn learners_duplicates_and_wiped_nodes_do_not_count_towards_the_majority() {
         let of = |id| member(id, (1, 10), &[1, 2, 3]);
         let wiped = Member {
             instance: instance_of(77),
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn the_voters_are_those_of_the_most_up_to_date_log() {
+    fn the_voter_set_is_taken_from_the_most_up_to_date_log() {
         let (behind, ahead) = (
             member(1, (1, 10), &[1, 2, 3]),
             member(2, (1, 20), &[1, 2, 3, 4]),

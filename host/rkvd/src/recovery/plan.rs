@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_continues_after_its_last_entry_in_a_later_term() {
+    fn recovery_of_a_voter_appends_after_its_last_entry_in_a_higher_term() {
         let temp = node(&[1, 2, 3]);
         let (plan, text) = plan(temp.path()).unwrap();
         assert!(
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn for_a_learner_any_write_may_be_missing() {
+    fn the_recovery_plan_for_a_learner_warns_that_any_write_may_be_missing() {
         let temp = node(&[1, 2]);
         let (plan, text) = plan(temp.path()).unwrap();
         assert!(

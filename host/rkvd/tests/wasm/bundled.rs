@@ -64,7 +64,7 @@ fn get(instance: &mut Instance, key: &str) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn it_speaks_the_protocol_of_the_key_routes() {
+fn the_bundled_module_is_named_kv_and_declares_the_key_value_protocol() {
     let module = load(&rkv_guest_tools::guest("rkv-kv"));
     assert_eq!(module.description().name, "kv");
     assert_eq!(module.description().protocols, [PROTOCOL]);
@@ -84,7 +84,7 @@ fn a_value_is_found_until_it_is_deleted() {
 }
 
 #[test]
-fn bytes_that_are_no_command_are_refused_and_never_trap() {
+fn malformed_commands_and_queries_are_refused_and_never_trap() {
     with_kv(|_, kv| {
         // 10 begins a command that sets a key. Its length follows.
         let mut junk = Vec::new();
@@ -123,7 +123,7 @@ fn a_tick_is_accepted_and_changes_nothing() {
 }
 
 #[test]
-fn where_a_batch_ends_changes_nothing() {
+fn outcomes_and_state_do_not_depend_on_batch_boundaries() {
     let commands = commands();
     let entries = entries(&commands);
     with_kv(|module, kv| {
@@ -165,7 +165,7 @@ fn a_snapshot_has_the_state_at_its_opening_whatever_is_applied_meanwhile() {
 }
 
 #[test]
-fn a_restored_state_is_the_same_to_the_byte() {
+fn a_restored_snapshot_is_byte_identical_for_any_chunk_size() {
     with_kv(|module, kv| {
         kv.apply(&entries(&commands())).expect("applies");
         let state = snapshot(kv, 1 << 20);
@@ -189,7 +189,7 @@ fn a_restored_state_is_the_same_to_the_byte() {
 }
 
 #[test]
-fn a_torn_snapshot_is_refused_and_the_state_stays() {
+fn a_truncated_snapshot_is_refused_and_leaves_the_state_unchanged() {
     with_kv(|module, kv| {
         kv.apply(&entries(&commands())).expect("applies");
         let state = snapshot(kv, 1 << 20);

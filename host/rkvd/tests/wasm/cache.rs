@@ -64,7 +64,7 @@ fn scripts_that_are_loaded_at_the_same_time_compile_their_interpreter_once() {
 
 /// Runs itself again, in a stripped copy of this program that has the native code.
 #[test]
-fn a_module_that_the_program_brings_along_is_not_compiled() {
+fn a_module_precompiled_into_the_executable_is_not_compiled_again() {
     const IN_COPY: &str = "PRECOMPILED_COPY";
     #[cfg(target_arch = "x86_64")]
     let fits = std::arch::is_x86_feature_detected!("avx2");
@@ -91,7 +91,7 @@ fn a_module_that_the_program_brings_along_is_not_compiled() {
         .arg(env::current_exe().expect("this program"))
         .arg(&copy));
     run(Command::new("strip").arg(&copy));
-    let name = "a_module_that_the_program_brings_along_is_not_compiled";
+    let name = "a_module_precompiled_into_the_executable_is_not_compiled_again";
     let report = run(Command::new(&copy).arg(name).env(IN_COPY, "1"));
     assert!(report.contains("1 passed"), "{report}");
 }
@@ -133,7 +133,7 @@ fn entries_of_other_engines_are_kept_and_unfinished_ones_removed() {
 }
 
 #[test]
-fn the_folder_is_closed_to_other_users() {
+fn the_cache_folder_and_its_entries_are_accessible_only_to_their_owner() {
     let dir = TempDir::new().expect("a folder");
     let cache = dir.path().join("compiled");
     fs::create_dir(&cache).expect("a folder");
@@ -145,7 +145,7 @@ fn the_folder_is_closed_to_other_users() {
 }
 
 #[test]
-fn only_so_many_entries_are_kept() {
+fn the_cache_keeps_at_most_32_entries() {
     let dir = TempDir::new().expect("a folder");
     let engine = Engine::new(Some(dir.path().to_owned())).expect("an engine");
     for n in 0..34 {
@@ -158,7 +158,7 @@ fn only_so_many_entries_are_kept() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_made_is_named() {
+fn an_uncreatable_cache_folder_gives_an_error_with_its_path() {
     let dir = TempDir::new().expect("a folder");
     let file = dir.path().join("file");
     fs::write(&file, b"").expect("a file");

@@ -53,14 +53,14 @@ fn holds_in_every_way(subject: &Subject) {
 
 #[test]
 #[ignore = "needs much time"]
-fn nothing_is_found_in_the_bundled_store_and_the_examples() {
+fn the_bundled_store_and_the_examples_pass_the_check() {
     for subject in histories::examples() {
         holds_in_every_way(&subject);
     }
 }
 
 #[test]
-fn commands_that_trap_are_no_finding_as_long_as_they_trap_alike() {
+fn a_module_with_deterministic_traps_passes_the_check() {
     holds_in_every_way(&histories::faulty());
 }
 
@@ -88,7 +88,7 @@ fn check(bodies: &[(&str, &str)], verify: impl FnOnce(&Baseline<'_>) + Send) {
 }
 
 #[test]
-fn nothing_is_found_in_a_module_that_keeps_to_the_rules() {
+fn a_deterministic_module_passes_the_check() {
     check(&[], |baseline| {
         assert_eq!((baseline.answers.len(), baseline.cut), (300, None));
         assert_eq!(baseline.snapshot.len(), 8);
@@ -96,7 +96,7 @@ fn nothing_is_found_in_a_module_that_keeps_to_the_rules() {
 }
 
 #[test]
-fn a_command_that_traps_only_in_company_is_applied_alone() {
+fn commands_that_trap_only_in_a_batch_succeed_when_retried_alone() {
     let body = "(if (i32.gt_u (local.get $n) (i32.const 2)) (then unreachable))";
     check(&[("each", body)], |baseline| {
         assert!(baseline.first_trap().is_none())
@@ -104,7 +104,7 @@ fn a_command_that_traps_only_in_company_is_applied_alone() {
 }
 
 #[test]
-fn the_history_ends_when_too_many_commands_trap() {
+fn the_check_stops_applying_commands_after_32_traps() {
     check(&[("refuse", "unreachable")], |baseline| {
         assert_eq!(baseline.cut, Some(Cut::Traps));
         let count = count_answers(baseline, AnswerKind::Trapped(TrapKind::Unreachable));
@@ -116,7 +116,7 @@ fn the_history_ends_when_too_many_commands_trap() {
 }
 
 #[test]
-fn the_history_ends_when_commands_burn_too_much() {
+fn the_check_stops_applying_commands_that_use_too_much_fuel() {
     check(&[("refuse", "(loop $l (br $l))")], |baseline| {
         assert_eq!(baseline.cut, Some(Cut::Fuel));
         let (_, kind) = baseline.first_trap().expect("a trap");
@@ -141,7 +141,7 @@ fn check_faulty(commands: &[&str], verify: impl FnOnce(&Baseline<'_>) + Send) {
 
 #[test]
 #[ignore = "needs much time"]
-fn a_command_that_needs_more_memory_than_there_is_fails_alone() {
+fn a_command_that_runs_out_of_memory_does_not_fail_other_commands() {
     check_faulty(&["add", "eat", "add"], |baseline| {
         let kinds = [
             AnswerKind::Accepted,
@@ -154,7 +154,7 @@ fn a_command_that_needs_more_memory_than_there_is_fails_alone() {
 
 #[test]
 #[ignore = "needs much time"]
-fn memory_that_a_restart_gives_back_fails_no_command() {
+fn leaked_memory_that_a_restart_frees_does_not_fail_any_command() {
     let mut commands = vec!["keep 50"; 6];
     commands.extend(["add"; 20]);
     check_faulty(&commands, |baseline| {
@@ -164,7 +164,7 @@ fn memory_that_a_restart_gives_back_fails_no_command() {
 }
 
 #[test]
-fn an_empty_history_is_compared_too() {
+fn an_empty_command_history_passes_the_check() {
     with_baseline(&load(&counter(&[])), &LIMITS, &[], |baseline| {
         assert_no_finding(&baseline.expect("runs"), 1);
     });

@@ -58,7 +58,7 @@ fn a_timer_that_traps_is_found() {
 }
 
 #[test]
-fn an_outcome_that_depends_on_the_batch_is_found_with_its_entry() {
+fn a_batch_dependent_outcome_is_reported_with_its_log_entry() {
     let body = "(local.set $value (i64.extend_i32_u (local.get $n)))";
     let finding = found_by(Scenario::Batches, "each", body);
     let Finding::Outcome {
@@ -78,7 +78,7 @@ fn an_outcome_that_depends_on_the_batch_is_found_with_its_entry() {
 }
 
 #[test]
-fn a_command_that_traps_only_alone_is_found() {
+fn a_command_that_traps_only_in_a_batch_of_one_is_reported() {
     let body = "(if (i32.and
         (i32.eq (local.get $n) (i32.const 1))
         (i64.eqz (i64.rem_u (i64.load (local.get $entry)) (i64.const 20))))
@@ -92,7 +92,7 @@ fn a_command_that_traps_only_alone_is_found() {
 }
 
 #[test]
-fn a_snapshot_of_more_than_the_state_is_found() {
+fn a_snapshot_that_depends_on_the_batching_is_reported() {
     let body = "(i64.store offset=8 (local.get $self)
       (i64.or (global.get $count) (i64.shl (global.get $calls) (i64.const 32))))";
     let finding = found_by(Scenario::Batches, "freeze", body);
@@ -111,7 +111,7 @@ fn state_that_is_not_in_the_snapshot_is_found() {
 }
 
 #[test]
-fn a_restore_that_loses_something_is_found() {
+fn a_restore_that_loses_state_is_reported() {
     let body = "(global.set $count (i64.const 0))";
     let finding = found_by(Scenario::Restarts, "finish", body);
     assert_eq!(snapshot_of(&finding), "the snapshot of a restored state");
@@ -128,7 +128,7 @@ fn a_module_that_refuses_its_own_snapshot_is_found_with_its_reason() {
 }
 
 #[test]
-fn a_snapshot_that_later_commands_change_is_found() {
+fn an_open_snapshot_that_is_changed_by_later_commands_is_reported() {
     let body = "(i64.store offset=8 (local.get $self) (global.get $count))";
     let finding = found_by(Scenario::OpenSnapshots, "read", body);
     let what = snapshot_of(&finding);
@@ -136,14 +136,14 @@ fn a_snapshot_that_later_commands_change_is_found() {
 }
 
 #[test]
-fn a_refusal_that_has_an_effect_is_found() {
+fn a_refused_command_that_changes_the_state_is_reported() {
     let body = "(global.set $count (i64.add (global.get $count) (i64.const 1)))";
     let finding = found_by(Scenario::WithoutRefused, "refuse", body);
     assert!(matches!(finding, Finding::Outcome { .. }), "{finding}");
 }
 
 #[test]
-fn a_restore_that_depends_on_its_chunks_is_found() {
+fn a_restore_that_depends_on_the_chunk_size_is_reported() {
     let body = "(if (i32.eq (local.get $size) (i32.const 7)) (then unreachable))";
     let finding = found_by(Scenario::Chunks, "write", body);
     let Finding::Fault { doing, fault, .. } = finding else {
@@ -161,7 +161,7 @@ fn a_query_that_changes_the_state_is_found() {
 }
 
 #[test]
-fn a_query_about_what_a_restored_state_has_lost_is_found() {
+fn a_query_result_that_differs_after_a_restore_is_reported() {
     let body = "(local.set $value (global.get $unsaved))";
     let finding = found_by(Scenario::Queries, "query", body);
     let Finding::Query { baseline, here, .. } = finding else {
@@ -172,7 +172,7 @@ fn a_query_about_what_a_restored_state_has_lost_is_found() {
 }
 
 #[test]
-fn a_description_that_changes_is_found() {
+fn a_module_description_that_changes_after_commands_is_reported() {
     let body = "(i32.store offset=16 (local.get $area) (i32.wrap_i64 (global.get $calls)))";
     let finding = found_by(Scenario::Description, "describe", body);
     let when = "after it has applied entries";
@@ -180,7 +180,7 @@ fn a_description_that_changes_is_found() {
 }
 
 #[test]
-fn a_snapshot_without_an_end_is_given_up() {
+fn an_endless_snapshot_is_reported_as_too_large() {
     // All of the memory again and again.
     let body = "(i32.store (i32.const 0) (i32.const 0))
     (i32.store (i32.const 4) (local.get $max))
@@ -193,7 +193,7 @@ fn a_snapshot_without_an_end_is_given_up() {
 }
 
 #[test]
-fn a_snapshot_that_goes_on_after_its_end_is_found() {
+fn a_snapshot_that_returns_data_after_its_final_chunk_is_reported() {
     // Behind the empty chunk comes the first byte again.
     let body = "(if (i32.eqz (local.get $size))
       (then
@@ -204,7 +204,7 @@ fn a_snapshot_that_goes_on_after_its_end_is_found() {
 }
 
 #[test]
-fn a_check_gives_up_what_takes_too_long() {
+fn a_snapshot_that_uses_too_much_fuel_is_reported_as_too_slow() {
     let spin = "(local.set $from (i32.const 1000000))
         (loop $l (br_if $l (local.tee $from (i32.sub (local.get $from) (i32.const 1)))))";
     let limits = Limits {

@@ -22,7 +22,7 @@ const LOGGER: &str = r#"
 "#;
 
 #[test]
-fn a_component_of_several_components_runs() {
+fn a_module_composed_of_several_components_loads_and_applies_a_command() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = |name: &str| folder.path().join(name);
     fs::write(path("machine.wasm"), kit::faulty()).expect("writes");

@@ -18,7 +18,7 @@ fn assert_traps(kind: TrapKind, body: &str) {
 }
 
 #[test]
-fn a_panic_a_wild_pointer_and_a_bad_indirect_call_are_the_modules_fault() {
+fn a_panic_an_out_of_bounds_access_and_a_bad_indirect_call_trap() {
     assert_traps(Unreachable, "unreachable");
     assert_traps(MemoryOutOfBounds, "(drop (i32.load (i32.const -8)))");
     for slot in ["0", "99"] {
@@ -28,7 +28,7 @@ fn a_panic_a_wild_pointer_and_a_bad_indirect_call_are_the_modules_fault() {
 }
 
 #[test]
-fn impossible_arithmetic_is_the_modules_fault() {
+fn division_by_zero_division_overflow_and_nan_truncation_trap() {
     for body in [
         "(drop (i32.div_u (i32.const 1) (i32.const 0)))",
         "(drop (i32.div_s (i32.const 0x80000000) (i32.const -1)))",
@@ -46,13 +46,13 @@ fn an_endless_loop_runs_out_of_fuel_and_bulk_operations_cost_fuel_by_the_byte() 
 }
 
 #[test]
-fn endless_recursion_ends_at_the_guests_own_stack() {
+fn endless_recursion_on_the_shadow_stack_traps_as_out_of_bounds() {
     let body = "(drop (call $recurse_on_shadow_stack (i32.const 0)))";
     assert_traps(MemoryOutOfBounds, body);
 }
 
 #[test]
-fn queries_and_snapshots_and_restores_are_bounded_like_applies() {
+fn queries_snapshots_and_restores_report_traps_like_commands() {
     let faulty = [
         ("query", "(loop $l (br $l))"),
         ("read", "unreachable"),
@@ -87,7 +87,7 @@ fn recursion_without_a_shadow_stack_is_a_trap() {
 }
 
 #[test]
-fn another_number_of_results_than_entries_breaks_the_interface() {
+fn a_result_count_that_differs_from_the_batch_size_traps() {
     for n in [0, 1, 3] {
         let body = format!("(return (call $list (i32.const {n}) (i32.const 24)))");
         let fault = with_instance(&[("apply", &body)], &LIMITS, |instance| {
@@ -103,7 +103,7 @@ fn another_number_of_results_than_entries_breaks_the_interface() {
 }
 
 #[test]
-fn a_chunk_that_is_longer_than_asked_breaks_the_interface() {
+fn a_snapshot_chunk_longer_than_requested_is_an_interface_trap() {
     let body = "(return (call $list (i32.const 101) (i32.const 1)))";
     with_instance(&[("read", body)], &LIMITS, |instance| {
         let snapshot = instance.open_snapshot().expect("opens");
@@ -114,7 +114,7 @@ fn a_chunk_that_is_longer_than_asked_breaks_the_interface() {
 /// Each of these is an error text of wasmtime, not a trap: a text that an upgrade of wasmtime
 /// changes would turn a module's fault into one that stops every node.
 #[test]
-fn values_that_the_canonical_abi_forbids_break_the_interface() {
+fn values_that_violate_the_canonical_abi_are_an_interface_trap() {
     // One result at address 1024: the bodies store what is wrong with it.
     let result = |stores: &str| {
         format!(
@@ -158,7 +158,7 @@ fn values_that_the_canonical_abi_forbids_break_the_interface() {
 }
 
 #[test]
-fn an_allocator_that_breaks_the_canonical_abi_breaks_the_interface() {
+fn an_allocator_that_violates_the_canonical_abi_is_an_interface_trap() {
     for body in [
         // Not where the batch, which holds 64-bit numbers, can lie.
         "(if (i32.eq (local.get 2) (i32.const 8)) (then (return (i32.const 1025))))",
@@ -172,7 +172,7 @@ fn an_allocator_that_breaks_the_canonical_abi_breaks_the_interface() {
 }
 
 #[test]
-fn more_output_than_the_host_takes_breaks_the_interface() {
+fn a_response_over_the_size_limit_traps() {
     // An answer of 65 MiB, in a memory that was grown to hold it.
     let body = "(drop (memory.grow (i32.const 1050)))
         (local.set $area (call $list (i32.const 1) (i32.const 16)))
@@ -187,7 +187,7 @@ fn more_output_than_the_host_takes_breaks_the_interface() {
 const GROW_TOO_FAR: &str = "(drop (memory.grow (i32.const 10000)))";
 
 #[test]
-fn a_trap_for_want_of_memory_is_not_the_commands_fault() {
+fn a_trap_after_a_refused_allocation_is_reported_as_a_memory_fault() {
     let body = format!("{GROW_TOO_FAR} unreachable");
     with_instance(&[("apply", &body)], &LIMITS, |instance| {
         assert_eq!(instance.apply(&entries(&[b""])), Err(Fault::Memory));
@@ -201,7 +201,7 @@ fn a_trap_for_want_of_memory_is_not_the_commands_fault() {
 }
 
 #[test]
-fn a_guest_that_copes_with_refused_memory_is_reported_all_the_same() {
+fn a_refused_allocation_is_recorded_even_if_the_guest_does_not_trap() {
     with_instance(&[("apply", GROW_TOO_FAR)], &LIMITS, |instance| {
         assert!(!instance.memory_refused());
         assert!(instance.apply(&entries(&[b""])).is_ok());
@@ -210,13 +210,13 @@ fn a_guest_that_copes_with_refused_memory_is_reported_all_the_same() {
 }
 
 #[test]
-fn a_guest_that_leaks_handles_is_not_the_commands_fault() {
+fn leaking_handles_is_reported_as_a_memory_fault() {
     let body = "(loop $l (drop (call $snapshot_new (i32.const 1))) (br $l))";
     assert_eq!(fault_of("apply", body, &MUCH_FUEL), Fault::Memory);
 }
 
 #[test]
-fn a_faulty_instance_answers_nothing_any_more() {
+fn an_instance_is_poisoned_after_a_trap_and_fails_all_calls() {
     with_instance(&[("apply", "unreachable")], &LIMITS, |instance| {
         let snapshot = instance.open_snapshot().expect("opens");
         let saved = instance.describe().expect("describes itself");

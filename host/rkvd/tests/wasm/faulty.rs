@@ -31,7 +31,7 @@ fn apply(instance: &mut Instance, command: &str) -> Result<Vec<u8>, Fault> {
 }
 
 #[test]
-fn a_rust_guest_fails_in_ways_that_every_node_sees_alike() {
+fn panics_endless_loops_and_stack_overflows_in_rust_give_the_expected_trap() {
     for (command, kind) in [
         ("panic", TrapKind::Unreachable),
         ("spin", TrapKind::OutOfFuel),
@@ -47,7 +47,7 @@ fn a_rust_guest_fails_in_ways_that_every_node_sees_alike() {
 }
 
 #[test]
-fn a_rust_guest_that_eats_all_memory_is_not_at_fault_for_it() {
+fn a_rust_guest_that_exhausts_its_memory_gets_a_memory_fault_not_a_trap() {
     with_faulty(|instance| {
         assert_eq!(apply(instance, "eat"), Err(Fault::Memory));
         assert!(instance.memory_bytes() > LIMITS.memory_bytes / 2);
@@ -64,7 +64,7 @@ fn memory_that_a_rust_guest_keeps_is_counted() {
 }
 
 #[test]
-fn a_snapshot_that_breaks_half_way_is_a_trap() {
+fn a_panic_while_reading_a_snapshot_is_reported_as_a_trap() {
     with_faulty(|instance| {
         apply(instance, "break-snapshot").expect("applies");
         assert_eq!(try_snapshot(instance, 4), Err(trap(TrapKind::Unreachable)));
@@ -72,7 +72,7 @@ fn a_snapshot_that_breaks_half_way_is_a_trap() {
 }
 
 #[test]
-fn a_restore_can_be_refused_or_trap() {
+fn a_refused_restore_keeps_the_state_and_a_panicking_restore_traps() {
     for (command, refused) in [("break-restore", true), ("trap-restore", false)] {
         with_faulty(|instance| {
             apply(instance, "add").expect("applies");

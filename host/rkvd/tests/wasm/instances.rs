@@ -20,7 +20,7 @@ fn an_instance_can_move_to_another_thread() {
 }
 
 #[test]
-fn each_entry_has_its_result_in_order() {
+fn apply_returns_one_result_per_entry_in_order() {
     // Refuses the second entry with code 9 and the message "probe".
     let body = "(local.set $area (call $list (local.get $n) (i32.const 24)))
         (i32.store8 offset=24 (i32.load (local.get $area)) (i32.const 1))
@@ -42,7 +42,7 @@ fn each_entry_has_its_result_in_order() {
 }
 
 #[test]
-fn a_command_comes_with_its_context() {
+fn a_command_receives_its_index_term_time_and_seed() {
     // Answers with the six numbers of the context.
     let body = "(local.set $area (call $list (i32.const 1) (i32.const 24)))
         (i32.store offset=4 (i32.load (local.get $area)) (local.get $batch))
@@ -81,7 +81,7 @@ fn events_have_the_key_and_data_that_the_module_gives_them() {
 }
 
 #[test]
-fn a_module_says_when_it_wants_to_run_next() {
+fn the_wake_up_time_of_a_module_is_reported_after_apply_and_restore() {
     let body = "(local.set $area (call $list (local.get $n) (i32.const 24)))
         (i32.store8 offset=8 (local.get $area) (i32.const 1))
         (i64.store offset=16 (local.get $area) (i64.const 1234567890123))
@@ -112,7 +112,7 @@ fn an_empty_batch_has_no_results() {
 }
 
 #[test]
-fn nan_has_the_same_bits_everywhere() {
+fn zero_divided_by_zero_gives_the_canonical_nan() {
     // Answers with the bits of 0/0, which x86 makes a negative NaN by itself.
     let body = "(local.set $area (call $list (i32.const 1) (i32.const 16)))
         (f32.store (i32.const 1024) (f32.div (f32.const 0) (f32.const 0)))
@@ -127,7 +127,7 @@ fn nan_has_the_same_bits_everywhere() {
 }
 
 #[test]
-fn logging_never_fails() {
+fn excessive_or_invalid_log_messages_do_not_fail_a_command() {
     let body = "(local.set $area (i32.const 100000))
         (loop $again
           (call $log (i32.const 5) (i32.const 64) (i32.const 5))
@@ -153,7 +153,7 @@ fn fuel_and_memory_are_counted() {
 }
 
 #[test]
-fn little_fuel_for_entries_does_not_keep_the_state_from_being_saved() {
+fn a_low_fuel_limit_per_entry_does_not_apply_to_snapshots() {
     let spin = "(local $i i32) (local.set $i (i32.const 100000))
         (loop $l (br_if $l (local.tee $i (i32.sub (local.get $i) (i32.const 1)))))";
     let limits = Limits {
@@ -167,7 +167,7 @@ fn little_fuel_for_entries_does_not_keep_the_state_from_being_saved() {
 }
 
 #[test]
-fn a_snapshot_of_an_earlier_instance_is_not_read_from_a_later_one() {
+fn a_snapshot_handle_of_another_instance_is_rejected() {
     let module = load(&guest(&[]));
     on_guest_stack(|| {
         let mut earlier = module.instantiate(&LIMITS).expect("an instance");
@@ -185,7 +185,7 @@ fn a_snapshot_of_an_earlier_instance_is_not_read_from_a_later_one() {
 }
 
 #[test]
-fn a_restore_reports_what_the_module_finds_wrong() {
+fn a_restore_refused_by_the_module_returns_its_error_code() {
     let refuse = "(i32.store8 (local.get $area) (i32.const 1))
         (i32.store offset=4 (local.get $area) (i32.const 3))";
     let saved = Description {
@@ -210,7 +210,7 @@ fn a_restore_reports_what_the_module_finds_wrong() {
 }
 
 #[test]
-fn long_messages_of_failures_are_cut() {
+fn failure_messages_are_truncated_to_1024_bytes() {
     let refuse = "(i32.store8 (local.get $area) (i32.const 1))
         (i32.store offset=8 (local.get $area) (i32.const 1024))
         (i32.store offset=12 (local.get $area) (i32.const 2000))";

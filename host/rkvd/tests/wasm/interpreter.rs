@@ -55,7 +55,7 @@ fn agree(subject: &Subject, mut compare: impl FnMut(&Baseline<'_>, &Baseline<'_>
 
 #[test]
 #[ignore = "needs much time"]
-fn the_bundled_store_and_the_examples_compute_the_same_and_burn_the_same_fuel() {
+fn interpreter_and_compiler_give_the_same_results_and_fuel_use_for_bundled_modules() {
     for subject in histories::examples() {
         agree(&subject, |compiled, interpreted| {
             assert_eq!(compiled.fuel_burnt, interpreted.fuel_burnt);
@@ -64,14 +64,14 @@ fn the_bundled_store_and_the_examples_compute_the_same_and_burn_the_same_fuel() 
 }
 
 #[test]
-fn the_fingerprint_does_not_depend_on_what_runs_the_code() {
+fn interpreter_and_compiler_have_the_same_engine_fingerprint() {
     let [compiled, interpreted] = engines().map(|engine| engine.fingerprint());
     assert_eq!(compiled, interpreted);
 }
 
 #[test]
 #[ignore = "needs much time"]
-fn commands_trap_in_the_same_way() {
+fn interpreter_and_compiler_give_the_same_traps() {
     let mut trapped = 0;
     agree(&histories::faulty(), |compiled, _| {
         trapped += usize::from(compiled.first_trap().is_some());
@@ -80,7 +80,7 @@ fn commands_trap_in_the_same_way() {
 }
 
 #[test]
-fn floating_point_numbers_have_the_same_bits() {
+fn interpreter_and_compiler_give_bit_identical_floating_point_results() {
     // Answers with 0/0, a rounded square root, and a conversion that saturates.
     let body = "(local.set $area (call $list (i32.const 1) (i32.const 16)))
         (f32.store (i32.const 1024) (f32.div (f32.const 0) (f32.const 0)))

@@ -46,7 +46,7 @@ fn bytes_that_are_no_wasm_are_refused() {
 }
 
 #[test]
-fn the_author_of_a_core_module_is_told_how_to_wrap_it() {
+fn a_core_module_is_refused_with_a_hint_to_build_a_component() {
     let error = refusal_of_text("(module)");
     assert_eq!(error, ModuleError::CoreModule);
     assert_says(&error, "wasm-tools component new");
@@ -54,7 +54,7 @@ fn the_author_of_a_core_module_is_told_how_to_wrap_it() {
 
 /// A module could have its author, and the log, told of each of its imports by its whole name.
 #[test]
-fn a_refusal_is_short_however_much_there_is_to_refuse() {
+fn the_error_for_900_unsupported_imports_is_truncated() {
     let imports: String = (0..900)
         .map(|n| format!(r#"(import "{}:a/i{n}" (instance))"#, "x".repeat(200)))
         .collect();
@@ -64,7 +64,7 @@ fn a_refusal_is_short_however_much_there_is_to_refuse() {
 }
 
 #[test]
-fn a_torn_module_is_refused() {
+fn a_truncated_module_is_refused() {
     let whole = guest(&[]);
     let error = refusal(&whole[..whole.len() / 2]);
     assert!(matches!(error, ModuleError::Invalid(_)), "{error}");
@@ -103,7 +103,7 @@ fn async_exports_are_refused() {
 }
 
 #[test]
-fn foreign_imports_are_listed() {
+fn unsupported_imports_are_listed_in_the_error() {
     let error = refusal_of_text(
         r#"(component
             (import "acme:mail/send" (instance))
@@ -114,7 +114,7 @@ fn foreign_imports_are_listed() {
 }
 
 #[test]
-fn a_function_of_wasi_with_other_types_is_refused() {
+fn a_wasi_import_with_a_wrong_signature_is_refused() {
     let error = refusal_of_text(
         r#"(component
             (import "wasi:random/random@0.2.0" (instance (export "get-random-u64" (func (result u8))))))"#,
@@ -144,7 +144,7 @@ fn missing_exports_are_listed() {
 }
 
 #[test]
-fn exports_of_another_type_are_refused() {
+fn exports_with_wrong_types_are_refused() {
     let other = WIT.replace("code: u32", "code: s32");
     assert_ne!(WIT, other);
     let error = refusal(&guest_of(&other, "0.2.0", &[]));
@@ -188,7 +188,7 @@ fn a_module_that_fails_to_describe_itself_is_refused() {
 }
 
 #[test]
-fn a_description_that_nobody_can_use_is_refused() {
+fn a_module_with_an_invalid_description_is_refused() {
     for (what, offset, value) in [
         ("no name", 4, 0),
         ("a long name", 4, 65),
@@ -206,7 +206,7 @@ fn a_description_that_nobody_can_use_is_refused() {
 }
 
 #[test]
-fn a_good_module_says_what_it_is() {
+fn a_valid_module_loads_and_reports_its_size_and_name() {
     let wasm = guest(&[]);
     let module = try_load(&wasm).expect("a good module");
     assert_eq!(module.size(), wasm.len());

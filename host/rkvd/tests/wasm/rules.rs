@@ -1,7 +1,7 @@
 //! What the engine's fingerprint promises. A failure here after an update of wasmtime means that the
 //! new version computes something else: nodes of both versions would differ.
 //!
-//! Other rules are held by `nan_has_the_same_bits_everywhere` (instances), by `refusals`, and by
+//! Other rules are held by `zero_divided_by_zero_gives_the_canonical_nan` (instances), by `refusals`, and by
 //! `interpreter`.
 
 use crate::kit::{LIMITS, entries, with_instance};
@@ -25,7 +25,7 @@ const OPERATORS: &str = "
     (drop (memory.size))";
 
 #[test]
-fn operators_cost_the_fuel_that_they_always_did() {
+fn the_fuel_cost_of_wasm_operators_matches_the_pinned_value() {
     let burnt = with_instance(&[("apply", OPERATORS)], &LIMITS, |instance| {
         let before = instance.fuel_burnt();
         let applied = instance.apply(&entries(&[b"x"]));

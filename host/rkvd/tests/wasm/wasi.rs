@@ -140,7 +140,7 @@ fn is_equal_when_warm(word: &'static str, rules: Rules) -> bool {
 }
 
 #[test]
-fn seeds_and_caches_of_an_instance_decide_nothing_except_in_older_logs() {
+fn results_do_not_depend_on_instance_seeds_or_caches_except_in_old_log_versions() {
     on_guest_stack(|| {
         for word in ["seeded", "cached"] {
             assert!(is_equal_when_warm(word, Rules::NEWEST), "{word}");
@@ -150,7 +150,7 @@ fn seeds_and_caches_of_an_instance_decide_nothing_except_in_older_logs() {
 }
 
 #[test]
-fn a_seed_shifts_no_query_and_costs_one_rebuild() {
+fn reading_the_seed_gives_repeatable_queries_and_causes_only_one_instance_rebuild() {
     on_guest_stack(|| {
         let mut machine = Machine::start(MEMORY, 2_000_000);
         assert_eq!(
@@ -166,7 +166,7 @@ fn a_seed_shifts_no_query_and_costs_one_rebuild() {
 }
 
 #[test]
-fn a_rebuild_that_changes_a_result_fails() {
+fn an_instance_rebuild_fails_if_a_replayed_command_gives_another_result() {
     on_guest_stack(|| {
         let mut machine = Machine::start(MEMORY, 1_000_000);
         machine.query(1, &[b"generator"]);
@@ -180,7 +180,7 @@ fn a_rebuild_that_changes_a_result_fails() {
 }
 
 #[test]
-fn a_snapshot_sees_constants() {
+fn wasi_inputs_are_constant_while_a_snapshot_is_taken() {
     on_guest_stack(|| {
         let mut machine = Machine::start(MEMORY, 1_000_000);
         let mut snapshot = |index| {
@@ -195,7 +195,7 @@ fn a_snapshot_sees_constants() {
 }
 
 #[test]
-fn a_timer_and_the_command_after_it_get_different_bytes_and_seeds() {
+fn a_timer_and_the_next_command_get_different_random_bytes_and_seeds() {
     on_guest_stack(|| {
         let mut machine = Machine::start(STORED, 1_000_000);
         machine.apply(&[2, 3], "inputs");
@@ -209,7 +209,7 @@ fn a_timer_and_the_command_after_it_get_different_bytes_and_seeds() {
 }
 
 #[test]
-fn nothing_waits_and_nothing_of_the_host_shows() {
+fn wasi_calls_do_not_block_and_expose_no_host_environment() {
     with_both_kinds(|package| {
         let found = Machine::start(package, 1_000_000).apply(&[2], "constants");
         let expected = r#"([], [], None) [0, 1] (0, 0) Some("access-denied")"#;

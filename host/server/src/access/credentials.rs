@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_may_have_a_scheme_and_a_password_needs_one() {
+    fn tokens_parse_with_or_without_bearer_and_passwords_parse_from_basic_auth() {
         let token = || Some(Credentials::Token("abc.7".to_owned()));
         for (name, value) in [
             ("token", "abc.7"),
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_in_no_log() {
+    fn the_debug_output_of_credentials_omits_the_password() {
         let shown = format!("{:?}", of("authorization", "Basic YWxpY2U6YTpi"));
         assert_eq!(shown, "Some(Password(alice))");
     }

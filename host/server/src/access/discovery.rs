@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plain_http_is_only_for_loopback() {
+    fn plain_http_urls_are_accepted_only_for_loopback() {
         for (url, may_be_plain, is_fit) in [
             ("https://login.example/keys", false, true),
             ("http://127.0.0.1:7/keys", true, true),

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn secret_weak_and_encrypting_keys_leave_a_set_empty() {
+    fn symmetric_weak_and_encryption_keys_are_ignored_in_a_key_set() {
         let weak = json!({ "kty": "RSA", "n": "AQAB", "e": "AQAB" });
         let secret = json!({ "kty": "oct", "k": "AQAB" });
         let others = [("use", "enc"), ("alg", "RSA-OAEP"), ("alg", "ES256")];
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_names_another_algorithm_than_rs256_serves_only_that_one() {
+    fn an_rsa_key_declared_for_ps256_accepts_no_other_algorithm() {
         let key = key_of(&rsa_key("alg", "PS256")).unwrap();
         let served = ["PS256", "PS384", "RS256", "HS256"].map(|alg| serves(&key.algorithm, alg));
         assert_eq!(served, [true, false, false, false]);

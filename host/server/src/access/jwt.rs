@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn only_tokens_of_a_complete_sign_in_count() {
+    fn logout_pending_and_other_non_sign_in_tokens_are_refused() {
         assert!(expect_sign_in(&json!({}), &json!({})).is_err());
         for (header, mut claims, counts) in [
             (json!({ "typ": "logout+jwt" }), json!({}), false),
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_literal_name_of_a_claim_comes_before_a_path() {
+    fn a_claim_name_with_a_dot_takes_precedence_over_a_nested_path() {
         let claims = json!({ "a.b": 1, "a": { "b": 2, "c": [3] } });
         assert_eq!(claim(&claims, "a.b"), Some(&json!(1)));
         assert_eq!(claim(&claims, "a.c"), Some(&json!([3])));
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_has_one_of_the_audiences_or_none_if_the_issuer_has_none() {
+    fn a_token_matches_an_issuer_only_with_the_configured_audience_or_lack_of_one() {
         let without = Issuer {
             url: GOOGLE.to_owned(),
             ..Issuer::default()
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn another_claim_can_identify_the_end_user() {
+    fn the_configured_subject_claim_determines_the_end_user_name() {
         let (mut auth, samples) = samples();
         let token = samples["good"]["EdDSA"].as_str().unwrap();
         for (claim, name) in [("email", Some("app:ann@a.example")), ("oid", None)] {

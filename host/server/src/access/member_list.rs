@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn advice_is_given_once_a_minute() {
+    fn the_hint_about_a_refused_member_list_is_logged_at_most_once_a_minute() {
         let (list, start) = (MemberList::new(false), Instant::now());
         let is_due = |seconds| list.is_advice_due(start + Duration::from_secs(seconds));
         let due = [0, 1, 59, 60, 61].map(is_due);

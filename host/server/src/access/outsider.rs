@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_of_ipv6_is_one_visitor() {
+    fn ipv6_addresses_in_the_same_64_bit_prefix_count_as_one_visitor() {
         assert_eq!(visitor("fd00::1"), visitor("fd00::2:1"));
         assert_ne!(visitor("fd00::1"), visitor("fd00:0:0:1::1"));
         assert_eq!(visitor("::ffff:127.0.0.1"), visitor("127.0.0.1"));
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn outsiders_reach_only_allowed_functions_even_without_authentication() {
+    fn end_users_and_visitors_reach_only_allowed_functions_even_with_auth_disabled() {
         let basis = Basis::Backend {
             backend: Caller::Nobody,
             machine: "notes".to_owned(),

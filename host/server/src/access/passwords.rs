@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_request_that_is_given_up_keeps_its_permit_until_its_hash_is_done() {
+    async fn a_cancelled_request_holds_its_permit_until_hashing_finishes() {
         let passwords = Passwords::new();
         let (release, released) = std::sync::mpsc::channel::<()>();
         let request = passwords.run(move || released.recv());
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_password_has_its_hash_and_no_other() {
+    async fn a_password_verifies_only_against_its_own_native_or_bcrypt_hash() {
         let passwords = Passwords::new();
         let hash = passwords.hash("secret".to_owned()).await.unwrap();
         let check = |password: &str, hash| passwords.is_correct(password.to_owned(), hash);

@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_twenty_connections_that_floods_a_deep_prefix_is_named() {
+    fn the_report_identifies_the_busiest_key_prefix_and_its_main_client() {
         fastrand::seed(1);
         let (sampler, start) = (Sampler::default(), Instant::now());
         for number in 0..100_000_u32 {
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_slow_requests_outlast_their_window() {
+    fn the_newest_slow_requests_are_kept_after_their_sampling_window_ends() {
         let (sampler, start) = (Sampler::default(), Instant::now());
         (0..200).for_each(|number| send(&sampler, 5, format!("key{number}"), start, SLOW));
         let slow = sampler.report(start + 10 * WINDOW).slow;

@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_is_refused() {
+    fn unknown_fields_unknown_enum_values_and_extra_messages_are_refused() {
         let txn = |compare| {
             frames(
                 "etcdserverpb.KV",
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_can_have_several_messages_of_a_stream() {
+    fn the_body_of_a_streaming_call_may_contain_several_json_messages() {
         let watch = |body: &str| frames("etcdserverpb.Watch", "Watch", body);
         let create = r#"{"create_request":{"key":"YQ=="}}"#;
         assert_eq!(watch(&format!("{create}\n{create} {create}\n")), Ok(3));

@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeouts_have_a_unit() {
+    fn the_grpc_timeout_header_is_parsed_only_with_a_number_and_a_unit() {
         let of = |text: &'static str| {
             let mut metadata = MetadataMap::new();
             metadata.insert("grpc-timeout", text.parse().unwrap());

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_stalls_keeps_one_slice_and_gets_an_error() {
+    async fn a_stalled_client_receives_only_one_slice_and_then_unavailable() {
         assert_eq!(read(2 * PATIENCE).await, (SLICE_BYTES, Code::Unavailable));
     }
 }

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_user_one_can_only_log_in_and_open_a_stream() {
+    fn only_authenticate_auth_status_and_watch_need_no_credentials() {
         let methods = SERVICES.services().flat_map(|service| {
             let methods: Vec<_> = service.methods().collect();
             methods.into_iter().map(move |method| {

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_machine_of_the_same_cluster_opens_an_unaltered_cursor() {
+    fn a_cursor_decrypts_only_if_unaltered_and_for_the_same_machine_and_cluster() {
         let keys = |secret: u8, machine| Keys::new(&Secret([secret; 32]), machine);
         let (own, cursor) = (keys(1, "notes"), "0102030402616e6e00");
         let sealed = own.seal(cursor);

@@ -76,7 +76,7 @@ mod tests {
     const TESTED: &str = include_str!("../../../../tests/api/routes.txt");
 
     #[test]
-    fn only_functions_are_open_to_end_users() {
+    fn only_routes_that_call_functions_are_open_to_end_users() {
         let (_, table) = routes();
         let open = table.iter().filter(|route| route.needs == Needs::Function);
         let expected = [
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_black_box_tests_know_every_route() {
+    fn the_route_list_of_the_api_tests_matches_the_router() {
         let (_, table) = routes();
         let routes = table.iter();
         let routes = routes.map(|route| format!("{} {}", route.method, route.path));

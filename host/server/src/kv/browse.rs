@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seek_passes_whole_parts_and_never_goes_back() {
+    fn seek_skips_earlier_key_ranges_and_never_moves_backwards() {
         let part = |key: &[u8], end: &[u8]| (key.to_vec(), end.to_vec());
         let mut rest = Rest([part(b"b", b"d"), part(b"f", b"h"), part(b"x", b"\0")].into());
         for (first, front) in [(b"a", b"b"), (b"c", b"c"), (b"d", b"f"), (b"y", b"y")] {

@@ -227,7 +227,7 @@ mod tests {
     const KEYS: [(&str, &str); 5] = [("a", "3"), ("b", "1"), ("c", "5"), ("d", "1"), ("e", "2")];
 
     #[test]
-    fn a_limit_holds_over_all_pieces() {
+    fn the_limit_applies_to_the_total_of_all_partial_results() {
         for limit in 0..7 {
             let request = RangeRequest {
                 limit,
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_add_up_to_the_response_and_none_is_empty() {
+    fn streamed_chunks_are_non_empty_and_together_equal_the_full_response() {
         let splits = ["ab cd e", "a", "ab", "ab c", "ab cd", "ab cd e", "ab cd e"];
         for (limit, expected) in (0..).zip(splits) {
             let request = RangeRequest {

@@ -252,13 +252,13 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_shrinks_with_the_room_for_its_flush() {
+    fn the_keepalive_batch_size_shrinks_with_the_disk_space_left_for_a_flush() {
         let rooms = [1 << 30, 12 << 20, 0];
         assert_eq!(rooms.map(batch_size), [4_096, 1_024, 40]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn attempts_end_with_the_timeout() {
+    async fn retries_stop_at_the_timeout_and_return_the_error() {
         let attempts = with_attempts(TIMEOUT, |left| async move {
             tokio::time::sleep(left).await;
             Err::<(), _>(ProposeError::NoLeader)
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_renewal_has_failed_only_if_each_attempt_has() {
+    async fn a_renewal_is_reported_as_failed_only_if_every_attempt_definitely_failed() {
         let unknown = || Err(ProposeError::Unknown("no answer".to_owned()));
         let failed = || Err(ProposeError::NoLeader);
         assert_eq!(both([unknown(), failed()]).await, unknown());

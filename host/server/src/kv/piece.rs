@@ -149,7 +149,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_piece_has_all_fields_of_the_answer() {
+    fn a_parsed_piece_preserves_all_fields_of_the_range_response() {
         let mut piece = Piece::of(answer(response())).unwrap();
         let kvs = piece.kvs;
         assert_eq!((kvs.parts.len(), kvs.keys, kvs.bytes), (1, 3, 214));
@@ -159,7 +159,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_damaged_answer_is_refused_or_read_as_prost_reads_it() {
+    fn a_corrupted_response_never_panics_and_matches_prost_if_decodable() {
         let (mut rng, good) = (fastrand::Rng::with_seed(1), answer(response()));
         for _ in 0..5_000 {
             let mut bad = good.to_vec();

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_page_begins_behind_the_last_key_and_is_of_the_same_revision() {
+    fn the_next_page_starts_after_the_last_key_at_the_same_revision() {
         let range = Range {
             prefix: b"a".to_vec(),
             limit: Some(3),
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_begins_at_its_prefix_at_the_earliest() {
+    fn a_range_never_starts_before_its_prefix() {
         let first = |prefix: &str, after: Option<&str>| {
             let range = Range {
                 prefix: prefix.into(),

@@ -145,7 +145,7 @@ mod tests {
 
     /// CVE-2026-33343 and CVE-2026-44283 of etcd.
     #[test]
-    fn a_transaction_needs_the_rights_of_everything_in_it() {
+    fn a_transaction_requires_the_permissions_of_all_nested_compares_and_operations() {
         let put = PutRequest {
             key: b"b".to_vec(),
             prev_kv: true,
@@ -176,14 +176,14 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_of_a_lease_are_read_only_if_they_are_asked_for() {
+    fn a_lease_ttl_query_requires_read_permission_only_to_list_keys() {
         let lease = |keys| query::Kind::TimeToLive(LeaseTimeToLiveRequest { id: 7, keys });
         assert_eq!(Rights::of_query(&lease(false)), Rights::default());
         assert_eq!(Rights::of_query(&lease(true)).leases, [(7, Access::Read)]);
     }
 
     #[test]
-    fn the_history_is_for_root() {
+    fn compaction_requires_root() {
         let compact = command::Kind::Compact(CompactionRequest::default());
         assert!(Rights::of_command(&compact).is_for_root);
     }
@@ -285,7 +285,7 @@ mod tests {
 
     /// A request is allowed exactly if the granted permissions cover it.
     #[test]
-    fn random_requests_need_what_they_touch() {
+    fn random_transactions_are_allowed_exactly_if_the_role_covers_all_accessed_keys() {
         let mut random = fastrand::Rng::with_seed(36);
         let mut allowed = 0;
         for _ in 0..5_000 {

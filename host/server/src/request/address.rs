@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_trusted_proxies_name_the_client() {
+    fn x_forwarded_for_is_used_only_from_trusted_proxies() {
         let proxies: [Network; 1] = ["10.0.0.0/8".parse().unwrap()];
         for (peer, lines, client) in [
             ("192.0.2.9", "192.0.2.1", "192.0.2.9"),

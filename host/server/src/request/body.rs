@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bodies_share_their_memory_until_they_are_dropped() {
+    async fn request_bodies_hold_part_of_a_shared_memory_budget_until_dropped() {
         const LIMIT: usize = 1 << 20;
         let reader = reader(150 << 10);
         let large = || Body::from(vec![7; 64 << 10]);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_caller_beyond_its_budget_takes_no_memory_of_others() {
+    async fn a_caller_over_its_own_budget_is_refused_without_using_shared_memory() {
         let reader = reader(1 << 20);
         let pools = [100 << 10, 1 << 20].map(|it| Arc::new(Semaphore::new(it)));
         let read = async || {

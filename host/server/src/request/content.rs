@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_that_change_what_a_body_is_are_refused() {
+    fn content_range_compression_multipart_and_method_override_headers_are_refused() {
         for (name, value) in [
             ("content-range", "bytes 10-19/20"),
             ("content-encoding", "gzip"),
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_is_no_part_of_the_text() {
+    fn a_leading_byte_order_mark_is_stripped() {
         assert_eq!(without_mark(b"\xef\xbb\xbf{}"), b"{}");
         assert_eq!(without_mark(b"{}"), b"{}");
     }

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_are_found_as_by_their_hash() {
+    fn find_and_has_agree_with_the_standard_header_map_lookups() {
         let mut headers = HeaderMap::new();
         for (name, value) in [("X-Own", "1"), ("Host", "2"), ("x-own", "3"), ("host", "4")] {
             let name = HeaderName::try_from(name).unwrap();

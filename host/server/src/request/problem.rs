@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn outsiders_see_only_the_refusals_of_the_author() {
+    fn end_users_see_application_errors_but_internal_error_details_are_masked() {
         let own = shown(10, "taken\u{1e}{\"seat\":7}");
         assert_eq!(own["detail"], "taken");
         assert_eq!(own["failure"]["message"], "taken");
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn outsiders_learn_what_to_do_after_the_end_of_a_batch() {
+    fn the_masked_error_for_an_unsent_command_tells_the_caller_to_resend() {
         let ended = Problem::from(rkv_raft::ProposeError::Unsent).masked("id-1");
         assert!(ended.detail().contains("send the command again"));
     }

@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cause_of_a_refusal_decides_the_remedy_and_its_text_does_not() {
+    fn the_remedy_depends_on_the_cause_of_a_refusal_not_on_its_message() {
         let actions = |cause, relation| {
             let failure = Failure {
                 code: 0,

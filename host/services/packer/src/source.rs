@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_file_has_one_name() {
+    fn import_paths_are_normalized_and_non_relative_ones_refused() {
         let first = |base, specifier| candidates(base, specifier).unwrap().remove(0);
         assert_eq!(first("a.ts", "./lib/../b"), "b.ts");
         assert_eq!(first("lib/a.ts", "../b.js"), "b.ts");

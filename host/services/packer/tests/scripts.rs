@@ -18,52 +18,52 @@ fn passes(name: &str, at_least: usize) {
 }
 
 #[test]
-fn types() {
+fn the_typescript_sdk_tests_for_types_pass() {
     passes("types.test.ts", 6);
 }
 
 #[test]
-fn tables() {
+fn the_typescript_sdk_tests_for_tables_pass() {
     passes("tables.test.ts", 7);
 }
 
 #[test]
-fn versions() {
+fn the_typescript_sdk_tests_for_versions_pass() {
     passes("versions.test.ts", 3);
 }
 
 #[test]
-fn outboxes() {
+fn the_typescript_sdk_tests_for_outboxes_pass() {
     passes("outboxes.test.ts", 3);
 }
 
 #[test]
-fn users() {
+fn the_typescript_sdk_tests_for_users_pass() {
     passes("users.test.ts", 2);
 }
 
 #[test]
-fn state() {
+fn the_typescript_sdk_tests_for_state_pass() {
     passes("state.test.ts", 4);
 }
 
 #[test]
-fn finding() {
+fn the_typescript_sdk_tests_for_patches_indexes_and_filters_pass() {
     passes("finding.test.ts", 5);
 }
 
 #[test]
-fn routines() {
+fn the_typescript_sdk_tests_for_routines_pass() {
     passes("routines.test.ts", 3);
 }
 
 #[test]
-fn web() {
+fn the_typescript_sdk_tests_for_web_apis_pass() {
     passes("web.test.ts", 5);
 }
 
 #[test]
-fn frozen_url() {
+fn the_typescript_sdk_test_for_a_frozen_url_passes() {
     passes("frozen_url.test.ts", 1);
 }
 
@@ -79,7 +79,7 @@ fn pack(files: &[(&str, &[u8])]) -> Result<Vec<u8>, String> {
 }
 
 #[test]
-fn files_import_each_other_and_give_the_same_module_in_any_folder() {
+fn a_multi_file_project_packs_to_the_same_module_in_any_folder() {
     let files: [(&str, &[u8]); 4] = [
         ("app/a.ts", b"\xef\xbb\xbfimport { service } from 'rkv'\r\nimport { name } from '../lib'\r\nexport default service({ name })"),
         ("lib/index.ts", b"import './b.js'; import it from './c.json' with { type: 'json' }; export const name: string = it.name"),
@@ -95,7 +95,7 @@ fn files_import_each_other_and_give_the_same_module_in_any_folder() {
 }
 
 #[test]
-fn a_mistake_at_the_top_level_names_its_line() {
+fn an_error_in_top_level_code_is_reported_with_its_line() {
     for (line, expected) in [
         (
             "table('a', { row: { id: t.u8 }, key: ['di'] })",
@@ -170,7 +170,7 @@ fn a_mistake_at_the_top_level_names_its_line() {
 }
 
 #[test]
-fn the_build_warns_of_what_the_engine_lacks() {
+fn the_build_warns_about_apis_that_the_javascript_engine_lacks() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("a.ts");
     let source = "import { service } from 'rkv'; export default service({ name: 'a' })

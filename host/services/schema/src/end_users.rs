@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_lists_what_a_switch_opens_and_closes() {
+    fn a_plan_lists_the_functions_that_a_new_version_opens_or_closes_to_end_users() {
         let (users, anyone) = (json!({ "allow": "users" }), json!({ "allow": "anyone" }));
         let old = schema(json!({ "a": {}, "b": anyone, "gone": users, "same": users }));
         let new = schema(json!({
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_required_or_a_removed_argument_of_an_open_function_breaks_its_calls() {
+    fn adding_a_required_argument_or_removing_one_is_breaking_for_end_user_functions() {
         let function = |allow: Option<&str>, names: [&str; 2], required: &[&str]| {
             let properties = json!({ names[0]: {}, names[1]: {} });
             json!({ "allow": allow, "arguments": { "properties": properties, "required": required } })
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_follow_the_arguments() {
+    fn claims_are_appended_to_the_message_after_the_arguments() {
         let message = with_claims(crate::message("post", b"").unwrap(), "{}");
         assert_eq!(message, br#"{"post":{},"$claims":{}}"#);
     }

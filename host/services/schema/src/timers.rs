@@ -47,7 +47,7 @@ mod tests {
     use crate::Status;
 
     #[test]
-    fn only_a_time_of_the_wall_clock_gets_a_warning() {
+    fn only_a_timer_set_to_a_wall_clock_timestamp_gives_a_warning() {
         let warning = |ms: u64| {
             let mut entry = rkv_tuple::numbered(2);
             rkv_tuple::pack_integer(false, ms.into(), &mut entry);
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_warns_about_wrong_times_without_names() {
+    fn the_status_warns_about_wrong_timer_times_without_revealing_table_names() {
         let timers =
             br#"{"wall_clock":["secret.at"],"retries":{"count":1,"next":[{"stalled":true}]}}"#;
         let warnings = Status::of(None, Some(timers), None).warnings;

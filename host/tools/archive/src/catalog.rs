@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_gets_the_newest_base_before_it_and_the_segments_up_to_it() {
+    fn a_restore_point_selects_the_newest_preceding_base_and_the_segments_up_to_that_point() {
         let all = catalog(&[&[
             base(1),
             segment(1, 4),
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_has_the_cause_and_the_nearest_moments() {
+    fn an_unrestorable_point_gives_an_error_with_the_cause_and_the_nearest_restore_points() {
         let all = catalog(&[&[
             base(2),
             segment(2, 4),
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_predecessor_stays_until_its_successor_has_all_kept_moments() {
+    fn a_previous_clusters_objects_are_kept_until_its_successor_covers_the_retention_period() {
         let all = catalog(&[&[base(1), segment(1, 4)], &[base(8), segment(8, 20)]]);
         assert_eq!(all.find(Moment::Time(3_000)).unwrap().origin, origin(0));
         assert_eq!(all.outdated(origin(1), 7_000), []);

@@ -267,7 +267,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_hole_is_a_gap_only_if_an_archiver_has_recorded_it() {
+    fn missing_entries_count_as_a_gap_if_the_archiver_recorded_one_and_otherwise_as_missing() {
         let overlapping = [
             segment(5, 9),
             segment(5, 7),
@@ -300,7 +300,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_base_that_lacks_a_part_or_has_a_wrong_time_makes_nothing_outdated() {
+    fn an_incomplete_or_misdated_base_does_not_make_older_objects_deletable() {
         let at = point(30);
         let without_part = Base {
             at,
@@ -325,7 +325,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn no_kept_moment_is_lost_even_if_the_deletion_is_interrupted() {
+    fn interrupted_pruning_loses_no_restore_point_within_the_retention_period() {
         for seed in 0..500 {
             let mut rng = fastrand::Rng::with_seed(seed);
             let mut names = Vec::new();

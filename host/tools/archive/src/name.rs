@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_has_one_spelling() {
+    fn only_canonical_object_names_are_parsed() {
         let folder = "000000000000000a-0000000000000000000000000000000b";
         for (rest, is_name) in [
             ("base/00000000000000000007-1800000000000-9000000-5", true),

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_every_flipped_bit_is_found() {
+    fn every_truncation_and_every_flipped_bit_is_detected() {
         let good = encode(&path(2, 7), b"some entries").unwrap();
         assert_eq!(decode(&path(2, 7), &good).unwrap(), b"some entries");
         for length in 0..good.len() {
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_knows_its_name_and_its_cluster() {
+    fn a_renamed_object_or_one_from_another_cluster_is_refused() {
         let good = encode(&path(2, 7), b"").unwrap();
         assert_eq!(decode(&path(2, 8), &good), Err(Damage::Renamed(path(2, 7))));
         assert_eq!(
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn content_beyond_the_limit_is_not_unpacked() {
+    fn content_over_the_size_limit_is_refused_when_decoding() {
         let large = encode(&path(2, 7), &vec![0; MAX_BYTES as usize + 1]).unwrap();
         assert_eq!(decode(&path(2, 7), &large), Err(Damage::Altered));
     }

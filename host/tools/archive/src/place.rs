@@ -381,7 +381,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn files_of_other_programs_are_left_alone() {
+    async fn unrelated_files_in_the_archive_folder_are_ignored() {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("Icon\r"), "").unwrap();
         let place = Place::open(folder.path().to_str().unwrap(), false).unwrap();

@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listing_keeps_only_the_keys_of_the_archive() {
+    fn unrelated_keys_in_a_bucket_listing_are_replaced_by_a_placeholder() {
         let own =
             "rkv/000000000000000a-0000000000000000000000000000000b/gap/00000000000000000000-7";
         let listing = |keys: [&str; 3]| keys.map(|key| format!("<Key>{key}</Key>")).concat();

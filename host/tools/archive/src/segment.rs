@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_last_entry_counts() {
+    fn last_entry_hash_depends_only_on_the_last_entry_and_rejects_a_truncated_one() {
         let long = [&[TAG, 0x82, 1][..], &[7; 130]].concat();
         let both = [&[TAG, 1, 9][..], &long].concat();
         assert_eq!(last_entry_hash(&both), last_entry_hash(&long));

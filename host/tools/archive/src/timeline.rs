@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrong_time_gets_the_next_right_one() {
+    fn an_outlier_timestamp_is_replaced_by_the_next_plausible_one() {
         for (minutes, expected) in [
             ([10, 11, 12, 13, 14], [10, 11, 12, 13, 14]),
             ([10, 11, 19, 13, 14], [10, 11, 13, 13, 14]),

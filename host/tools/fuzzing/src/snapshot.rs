@@ -94,7 +94,7 @@ pub(super) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
 
 /// Otherwise the fuzzer would never get past the first bytes of a file.
 #[test]
-fn a_sealed_file_opens() {
+fn the_seed_snapshot_file_of_the_fuzzer_is_valid() {
     let (_, input) = seeds().swap_remove(0);
     SnapshotFile::open(store(&input[1..]).path()).unwrap();
 }

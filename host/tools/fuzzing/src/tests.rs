@@ -105,37 +105,37 @@ fn mutate(input: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
 }
 
 #[test]
-fn raft_frames() {
+fn fuzzed_raft_frames_cause_no_panic() {
     let seeds = rkv_raft::fuzz::seeds();
     exercise("raft_frames", super::raft_frames, &seeds, 20_000);
 }
 
 #[test]
-fn snapshot() {
+fn fuzzed_snapshots_cause_no_panic() {
     let seeds = super::snapshot::seeds();
     exercise("snapshot", super::snapshot, &seeds, 5_000);
 }
 
 #[test]
-fn etcd_file() {
+fn fuzzed_etcd_files_cause_no_panic() {
     let seeds = rkv_etcd_file::fuzz::seeds();
     exercise("etcd_file", super::etcd_file, &seeds, 10_000);
 }
 
 #[test]
-fn messages() {
+fn fuzzed_messages_cause_no_panic() {
     let seeds = super::messages::seeds();
     exercise("messages", super::messages, &seeds, 20_000);
 }
 
 #[test]
-fn http_target() {
+fn fuzzed_http_targets_cause_no_panic() {
     let seeds = rkv_server::fuzz::seeds();
     exercise("http_target", super::http_target, &seeds, 10_000);
 }
 
 #[test]
-fn end_users() {
+fn fuzzed_end_user_input_causes_no_panic() {
     let seeds = rkv_server::fuzz::end_user_seeds();
     exercise("end_users", super::end_users, &seeds, 10_000);
 }
@@ -159,7 +159,7 @@ fn counter() -> Vec<u8> {
 }
 
 #[test]
-fn component() {
+fn fuzzed_wasm_components_cause_no_panic() {
     let assemble = |text: &str| wat::parse_str(text).expect("it assembles");
     let wasi = r#"(component (import "wasi:cli/environment@0.2.0" (instance)))"#;
     let seeds = vec![

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_state_has_the_count() {
+    fn the_counter_survives_a_snapshot_and_restore() {
         let mut machine = Faulty::default();
         apply(&mut machine, "add");
         let restored: Faulty =
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_is_always_due_stays_so_after_a_restore() {
+    fn the_wake_always_setting_survives_a_snapshot_and_restore() {
         let mut machine = Faulty::default();
         assert_eq!(machine.next_wake(), None);
         apply(&mut machine, "wake-always");
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_fails_as_asked() {
+    fn a_restore_fails_after_the_break_restore_command() {
         let mut machine = Faulty::default();
         apply(&mut machine, "break-restore");
         let refused = testing::restore::<Faulty>(&testing::snapshot(&machine, 100), 100);
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "broken as asked")]
-    fn a_snapshot_breaks_at_its_second_chunk() {
+    fn a_snapshot_panics_after_the_break_snapshot_command() {
         let mut machine = Faulty::default();
         apply(&mut machine, "break-snapshot");
         let _ = testing::snapshot(&machine, 4);

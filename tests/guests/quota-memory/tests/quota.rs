@@ -36,7 +36,7 @@ fn a_write_over_a_quota_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn what_is_over_a_new_quota_stays_and_may_shrink() {
+fn a_value_over_a_newly_set_quota_can_shrink_but_not_grow() {
     let mut store = LimitedStore::default();
     assert_eq!(put(&mut store, "a/1", "long value"), Ok(()));
     assert_eq!(put(&mut store, "quota/a/", "bytes=5"), Ok(()));
@@ -45,7 +45,7 @@ fn what_is_over_a_new_quota_stays_and_may_shrink() {
 }
 
 #[test]
-fn the_bundled_store_and_this_one_read_each_others_snapshots() {
+fn the_bundled_store_and_the_quota_store_read_each_others_snapshots() {
     let mut store = Store::default();
     for (key, value) in [("a/1", "x"), ("quota/a/", "keys=1")] {
         apply(
@@ -61,7 +61,7 @@ fn the_bundled_store_and_this_one_read_each_others_snapshots() {
 }
 
 #[test]
-fn nodes_agree() {
+fn replicas_agree_on_a_workload_with_quota_rejections() {
     let commands = (0..400_u32).map(|number| {
         let key = format!("{}/{}", number % 3, number % 50);
         match number {

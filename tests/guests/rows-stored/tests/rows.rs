@@ -18,7 +18,7 @@ fn restore(snapshot: &[u8]) -> Result<Host<StoredRows>, Failure> {
 }
 
 #[test]
-fn both_kinds_answer_alike_and_read_the_snapshots_of_each_other() {
+fn the_in_memory_and_stored_variants_produce_identical_responses_and_snapshots() {
     let (mut memory, mut stored) = (Rows::default(), Host::<StoredRows>::new());
     let mut random = Random::new(1);
     for index in 1..400 {
@@ -44,7 +44,7 @@ fn both_kinds_answer_alike_and_read_the_snapshots_of_each_other() {
 }
 
 #[test]
-fn a_bad_timer_traps_as_often_as_asked() {
+fn a_bad_timer_traps_the_configured_number_of_times() {
     let mut host = Host::<StoredRows>::new();
     host.apply(at(1), r#"{"bad_timer":{"in_ms":1,"traps":2}}"#);
     assert_eq!(host.tick(at(2)).len(), 1);
@@ -54,7 +54,7 @@ fn a_bad_timer_traps_as_often_as_asked() {
 }
 
 #[test]
-fn the_switches_break_adopting_reading_and_writing() {
+fn fault_injection_commands_make_activation_restore_and_snapshot_fail() {
     let mut host = Host::<StoredRows>::new();
     host.apply(at(1), r#"{"refuse_adopt":true}"#);
     assert_eq!(
@@ -76,7 +76,7 @@ fn the_switches_break_adopting_reading_and_writing() {
 }
 
 #[test]
-fn hidden_state_gives_equal_maps_different_replies() {
+fn the_hidden_command_replies_differently_on_identical_stored_state() {
     let reply = || {
         Host::<StoredRows>::new()
             .apply(at(1), r#""hidden""#)

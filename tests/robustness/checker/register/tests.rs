@@ -160,7 +160,7 @@ fn a_swap_of_unknown_outcome_has_happened_if_its_value_was_seen() {
 }
 
 #[test]
-fn operations_that_touch_in_time_are_concurrent() {
+fn an_operation_that_starts_exactly_when_another_ends_is_concurrent() {
     accepts(&[event(0, 5, Put(1)), event(5, 6, Get(None))]);
 }
 

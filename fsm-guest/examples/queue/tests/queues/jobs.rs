@@ -75,7 +75,7 @@ const TAKE: &str = r#"{"take":{"worker":"w"}}"#;
 const NOTHING: &str = r#"{"jobs":[]}"#;
 
 #[test]
-fn a_job_is_taken_once_and_done() {
+fn a_job_is_delivered_to_one_worker_and_removed_when_done() {
     let mut cluster = Cluster::default();
     let added = cluster.apply(0, r#"{"add":{"payload":{"to":"ann"}}}"#);
     assert_eq!(added, r##"{"added":true,"id":"#1","state":"ready"}"##);
@@ -136,7 +136,7 @@ fn a_delayed_job_is_ready_on_time_without_a_command() {
 }
 
 #[test]
-fn the_job_of_a_silent_worker_is_ready_again_and_its_token_is_stale() {
+fn a_job_is_redelivered_after_its_visibility_timeout_and_the_old_token_is_refused() {
     let mut cluster = Cluster::default();
     cluster.apply(0, r#"{"add":{"payload":1}}"#);
     cluster.apply(0, r#"{"take":{"worker":"slow","visible_after_ms":100}}"#);
@@ -239,7 +239,7 @@ fn a_failed_job_waits_longer_after_each_try() {
 }
 
 #[test]
-fn an_id_adds_one_job_until_ten_minutes_after_it_is_done() {
+fn a_job_id_is_deduplicated_until_ten_minutes_after_the_job_is_done() {
     let mut cluster = Cluster::default();
     let add = r#"{"add":{"payload":1,"id":"order 7"}}"#;
     let again = |state: &str| format!(r#"{{"added":false,"id":"order 7","state":{state}}}"#);
@@ -278,7 +278,7 @@ fn only_the_first_job_that_is_ready_emits_an_event() {
 }
 
 #[test]
-fn payloads_stay_as_they_are() {
+fn payloads_are_returned_byte_for_byte() {
     let mut cluster = Cluster::default();
     let payloads = [
         "null",
@@ -356,7 +356,7 @@ fn refused_commands_have_the_documented_codes_and_change_nothing() {
 }
 
 #[test]
-fn an_answer_has_a_limited_size() {
+fn take_returns_fewer_jobs_when_the_reply_reaches_its_size_limit() {
     let mut cluster = Cluster::default();
     let payload = format!(r#""{}""#, "x".repeat(200 << 10));
     for _ in 0..10 {
@@ -367,7 +367,7 @@ fn an_answer_has_a_limited_size() {
 }
 
 #[test]
-fn many_jobs_that_are_due_at_once_need_several_entries() {
+fn at_most_1000_timed_out_jobs_are_requeued_per_log_entry() {
     let mut cluster = Cluster::default();
     for _ in 0..2500 {
         cluster.apply(0, r#"{"add":{"payload":1}}"#);
@@ -410,7 +410,7 @@ fn a_full_queue_takes_no_more_jobs_and_can_be_emptied() {
 
 /// A log that starts again stands for an import into another cluster.
 #[test]
-fn a_new_job_follows_the_jobs_of_another_log() {
+fn a_generated_job_id_stays_unique_when_a_log_index_repeats() {
     let mut cluster = Cluster::default();
     let mut add = || {
         cluster.index = 6;

@@ -56,7 +56,7 @@ impl Keeper {
 }
 
 #[test]
-fn no_part_of_an_argument_is_dropped() {
+fn a_call_is_refused_if_deserialization_would_drop_part_of_an_argument() {
     let mut test = Test::<Keeper>::new();
     let mut call = |name: &str, arguments: &str| test.apply(format!(r#"{{"{name}":{arguments}}}"#));
     call("keep", r#"{"external":{"id":1,"Post":"a"}}"#).unwrap();
@@ -109,7 +109,7 @@ macro_rules! with_address {
 }
 
 #[test]
-fn an_activation_a_conversion_and_an_import_find_the_field_that_a_type_without_data_drops() {
+fn activation_conversion_and_import_detect_a_field_dropped_by_a_plain_serde_type() {
     macro_rules! derived {
         ($module:ident, $text:ty) => {
             with_address!($module, $text;

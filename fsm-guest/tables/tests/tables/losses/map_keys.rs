@@ -82,7 +82,7 @@ fn an_operator_cannot_write_two_spellings_of_one_map_key() {
 }
 
 #[test]
-fn values_that_differ_only_in_the_order_of_a_list_are_different() {
+fn duplicate_map_keys_whose_values_differ_only_in_list_order_are_refused() {
     version!(scores { #[key] pub id: u32, pub scores: BTreeMap<Drink, (u8, u8)>, pub tags: HashSet<u8> });
     let row = r#"{"id":1,"scores":{"Chai":[3,1],"Tea":[1,3]},"tags":[1,2,3]}"#;
     import_into::<scores::V>(row).assert_refused(LOST);
@@ -98,7 +98,7 @@ fn an_import_accepts_a_set_that_is_written_in_another_order() {
 }
 
 #[test]
-fn a_type_that_needs_its_tag_first_is_checked_too() {
+fn colliding_map_keys_are_refused_inside_an_adjacently_tagged_enum() {
     version!(tagged { #[key] pub id: u32, pub order: Option<Order> }
         #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind", content = "cups")]
         pub enum Order { Tables(BTreeMap<u32, Drinks>) }
@@ -108,7 +108,7 @@ fn a_type_that_needs_its_tag_first_is_checked_too() {
 }
 
 #[test]
-fn a_raw_value_that_needs_its_tag_first_does_not_hide_a_lost_key() {
+fn colliding_map_keys_are_refused_beside_an_adjacently_tagged_raw_value() {
     version!(tagged { #[key] pub id: u32, pub any: Option<Any>, pub notes: BTreeMap<Drink, Option<String>> }
         #[data] #[derive(Debug, Clone)] #[serde(tag = "kind", content = "data")]
         pub enum Any { Raw(Box<RawValue>) }
@@ -122,7 +122,7 @@ fn a_raw_value_that_needs_its_tag_first_does_not_hide_a_lost_key() {
 
 #[cfg(feature = "decimal")]
 #[test]
-fn a_key_that_keeps_its_spelling_is_checked_too() {
+fn decimal_map_keys_that_differ_only_in_trailing_zeros_are_refused() {
     version!(priced { #[key] pub id: u32, pub counts: BTreeMap<Decimal, u8> });
     let mut test = importing(Test::<priced::V>::new());
     let mut put = |counts| import(&mut test, format!(r#"{{"id":1,"counts":{counts}}}"#));
@@ -158,7 +158,7 @@ pub(super) fn orders() -> Vec<(String, bool)> {
 
 #[test]
 #[ignore = "needs much time"]
-fn a_map_is_refused_exactly_if_two_keys_merge_wherever_it_is() {
+fn a_map_at_any_position_is_refused_if_and_only_if_two_keys_collide() {
     version!(places { #[key] pub id: u32, pub places: Vec<Place> }
         #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind", content = "cups")]
         pub enum Place {
@@ -224,7 +224,7 @@ fn a_map_is_refused_exactly_if_two_keys_merge_wherever_it_is() {
 }
 
 #[test]
-fn a_default_does_not_hide_a_lost_name() {
+fn colliding_map_keys_are_refused_beside_defaulted_fields_of_the_same_names() {
     version!(hidden { #[key] pub id: u32, pub drinks: Drinks, pub menu: Menu }
         #[data] #[derive(Debug, Clone, Default, PartialEq)]
         pub struct Menu { #[serde(rename = "Chai")] chai: Option<u8>, #[serde(rename = "Tea")] tea: Option<u8> }
@@ -234,7 +234,7 @@ fn a_default_does_not_hide_a_lost_name() {
 }
 
 #[test]
-fn a_text_in_random_order_does_not_hide_a_lost_key() {
+fn colliding_map_keys_are_refused_beside_a_string_serialized_in_random_order() {
     version!(scoped { #[key] pub id: u32, pub drinks: Drinks, pub scopes: Scopes }
         #[data] #[derive(Debug, Clone, Default, PartialEq)] #[serde(from = "String", into = "String")]
         pub struct Scopes(HashSet<String>);
@@ -254,7 +254,7 @@ fn a_text_in_random_order_does_not_hide_a_lost_key() {
 }
 
 #[test]
-fn a_field_that_takes_others_with_it_does_not_hide_a_lost_key() {
+fn colliding_map_keys_are_refused_beside_a_flattened_option_with_an_aliased_field() {
     version!(placed { #[key] pub id: u32, pub drinks: Drinks, pub place: Option<Place> }
         #[data] #[derive(Debug, Clone, PartialEq)]
         pub struct Place { #[serde(flatten)] point: Option<Point> }
@@ -266,7 +266,7 @@ fn a_field_that_takes_others_with_it_does_not_hide_a_lost_key() {
 }
 
 #[test]
-fn a_map_that_is_checked_as_a_whole_can_have_other_spellings() {
+fn a_map_validated_by_try_from_accepts_key_aliases_but_refuses_colliding_keys() {
     version!(blend { #[key] pub id: u32, pub shares: Shares }
         #[data] #[derive(Debug, Clone, Default, PartialEq)] #[serde(try_from = "Drinks")]
         pub struct Shares(Drinks);
@@ -285,7 +285,7 @@ fn a_map_that_is_checked_as_a_whole_can_have_other_spellings() {
 }
 
 #[test]
-fn a_value_cannot_replace_one_that_the_map_would_drop() {
+fn colliding_map_keys_are_refused_even_if_the_map_filters_out_one_of_the_values() {
     version!(sparse { #[key] pub id: u32, pub list: Vec<WithoutZeros>, pub set: BTreeSet<WithoutZeros> }
         #[data] #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)] #[serde(from = "Drinks")]
         pub struct WithoutZeros(Drinks);
@@ -316,7 +316,7 @@ fn a_value_cannot_replace_one_that_the_map_would_drop() {
 
 /// Without the short spellings, the set has the opposite order.
 #[test]
-fn a_large_set_of_maps_is_checked_within_the_limit_of_readings() {
+fn a_large_set_of_maps_is_accepted_within_the_deserialization_limit() {
     version!(periods { #[key] pub id: u32, pub all: BTreeSet<BTreeMap<Timestamp, u8>> });
     let period = |years| json!({format!("{}-01-31", 2000 + years): 1, format!("{}-01-31T00:00:00.000Z", 5000 - years): 2});
     let all: Vec<_> = (0..500).map(period).collect();
@@ -325,7 +325,7 @@ fn a_large_set_of_maps_is_checked_within_the_limit_of_readings() {
 
 #[test]
 #[ignore = "needs much time"]
-fn a_large_map_is_checked_within_the_limit_of_readings() {
+fn a_large_map_is_checked_for_colliding_keys_within_the_deserialization_limit() {
     let mut test = importing(Test::<days::V>::new());
     let day = json!({"note": null, "clerks": {}, "drinks": {"Chai": 1, "Water": 2}});
     let mut sales =
@@ -337,7 +337,7 @@ fn a_large_map_is_checked_within_the_limit_of_readings() {
 }
 
 #[test]
-fn a_long_list_of_structs_is_checked_within_the_limit_of_readings() {
+fn a_long_list_of_structs_is_accepted_within_the_deserialization_limit() {
     version!(long { #[key] pub id: u32, pub lines: Vec<Line>, pub events: Vec<Payload> }
         #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
         pub enum Line {

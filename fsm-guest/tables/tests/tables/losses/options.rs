@@ -72,7 +72,7 @@ fn a_flattened_option_is_read_whole_or_refused() {
 }
 
 #[test]
-fn a_missing_nested_tag_is_not_taken_for_the_tag_of_the_option() {
+fn a_missing_tag_of_a_nested_enum_is_refused_instead_of_making_the_option_none() {
     #[data]
     #[serde(tag = "kind")]
     enum Order {
@@ -91,7 +91,7 @@ fn expect_lost<T: Serialize + DeserializeOwned + JsonSchema>(input: &Value, name
 }
 
 #[test]
-fn an_untagged_enum_is_absent_only_without_its_fields() {
+fn a_flattened_untagged_enum_is_none_only_if_all_its_fields_are_missing() {
     for input in [json!({"id": 1}), json!({"id": 1, "street": "a", "zip": 1})] {
         assert_eq!(again::<With<Address>>(&input).unwrap(), input);
     }
@@ -101,7 +101,7 @@ fn an_untagged_enum_is_absent_only_without_its_fields() {
 }
 
 #[test]
-fn an_error_that_an_absent_value_gives_too_is_returned() {
+fn invalid_input_is_refused_even_if_empty_input_fails_with_the_same_error() {
     #[data]
     struct Titled {
         title: String,
@@ -132,7 +132,7 @@ fn an_error_that_an_absent_value_gives_too_is_returned() {
 }
 
 #[test]
-fn a_default_neither_replaces_nor_hides_a_wrong_value() {
+fn an_invalid_value_is_refused_instead_of_being_replaced_by_a_default() {
     #[data]
     struct Optional {
         email: Option<Email>,
@@ -211,7 +211,7 @@ fn a_field_that_another_flattened_type_reads_is_not_lost() {
 }
 
 #[test]
-fn an_absent_value_is_the_same_as_with_plain_serde_and_can_have_null_fields() {
+fn missing_or_all_null_fields_deserialize_as_an_absent_flattened_value() {
     #[data]
     struct Maybe(Option<Contact>);
 
@@ -223,7 +223,7 @@ fn an_absent_value_is_the_same_as_with_plain_serde_and_can_have_null_fields() {
 }
 
 #[test]
-fn a_flattened_option_consumes_its_members_even_if_it_fails() {
+fn a_field_of_an_incomplete_flattened_option_is_refused_despite_a_flattened_map() {
     #[data]
     struct Both {
         #[serde(flatten)]
@@ -265,7 +265,7 @@ fn flattened_options_can_share_a_tag() {
 }
 
 #[test]
-fn a_map_that_refuses_to_be_empty_is_absent_only_without_entries() {
+fn a_flattened_map_with_validation_is_none_only_when_empty() {
     #[data]
     #[serde(try_from = "BTreeMap<String, u8>")]
     struct Shares(BTreeMap<String, u8>);
@@ -286,7 +286,7 @@ fn a_map_that_refuses_to_be_empty_is_absent_only_without_entries() {
 }
 
 #[test]
-fn a_type_can_be_recursive_and_have_bounds_or_a_deserializer_of_its_own() {
+fn flatten_checks_support_recursive_types_explicit_bounds_and_custom_deserializers() {
     #[data]
     struct Tree<T> {
         value: T,

@@ -18,7 +18,7 @@ fn a_conversion_that_drops_the_values_of_a_map_needs_confirmation() {
 }
 
 #[test]
-fn a_conversion_that_copies_a_map_does_not_hide_a_lost_key() {
+fn colliding_map_keys_are_refused_even_if_the_conversion_copies_the_map() {
     version!(copied (version = 2, from = Old) { #[key] pub id: u32, pub given: BTreeMap<Email, u8>, pub left: BTreeMap<Email, u8> }
         #[data] pub struct Old { id: u32, given: BTreeMap<Email, u8> }
         conversion!(|Old { id, given }| Self { id, left: given.clone(), given });
@@ -31,7 +31,7 @@ fn a_conversion_that_copies_a_map_does_not_hide_a_lost_key() {
 
 #[test]
 #[ignore = "needs much time"]
-fn a_row_of_the_previous_version_is_checked_too() {
+fn colliding_map_keys_are_refused_in_an_imported_row_of_the_previous_version() {
     macro_rules! summed {
         ($name:ident, #[$derive:meta]) => {
             version!($name (version = 2, from = Old) { #[key] pub id: u32, pub cups: usize }
@@ -58,7 +58,7 @@ fn a_row_of_the_previous_version_is_checked_too() {
 }
 
 #[test]
-fn keys_that_were_imported_without_their_type_are_checked_by_the_activation() {
+fn an_activation_detects_colliding_keys_imported_while_their_field_was_undeclared() {
     version!(with { #[key] pub id: u32, #[serde(default)] pub drinks: Drinks, #[serde(default)] pub any: Value });
     let mut test = importing(Test::<with::V>::new().activate::<without::V>().unwrap());
     for field in [
@@ -78,7 +78,7 @@ fn keys_that_were_imported_without_their_type_are_checked_by_the_activation() {
 
 #[test]
 #[ignore = "needs much time"]
-fn a_new_type_of_keys_cannot_merge_stored_keys() {
+fn a_new_map_key_type_that_would_merge_stored_keys_is_reported_as_a_loss() {
     version!(text { #[key] pub id: u32, pub owed: BTreeMap<String, u8> });
     version!(typed { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> });
     version!(converted (version = 2, from = Old) { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> }
@@ -113,7 +113,7 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
 }
 
 #[test]
-fn an_activation_sees_new_keys_behind_a_type_alias() {
+fn an_activation_detects_colliding_keys_when_the_key_type_changes_behind_a_type_alias() {
     version!(text { #[key] pub id: u32, pub owed: Owed } type Owed = BTreeMap<String, u8>;);
     version!(typed { #[key] pub id: u32, pub owed: Owed } type Owed = BTreeMap<Email, u8>;);
     let mut test = importing(Test::<text::V>::new());
@@ -123,7 +123,7 @@ fn an_activation_sees_new_keys_behind_a_type_alias() {
 }
 
 #[test]
-fn a_conversion_may_keep_the_text_of_a_value() {
+fn a_conversion_that_stores_raw_json_as_a_string_is_accepted() {
     version!(text (version = 2, from = Old) { #[key] pub id: u32, pub text: String }
         #[data] pub struct Old { id: u32, raw: Box<RawValue> }
         conversion!(|Old { id, raw }| Self { id, text: raw.to_string() });
@@ -133,7 +133,7 @@ fn a_conversion_may_keep_the_text_of_a_value() {
 }
 
 #[test]
-fn a_conversion_may_use_the_order_of_members() {
+fn a_conversion_sees_the_members_of_raw_json_in_their_original_order() {
     version!(first (version = 2, from = Old) { #[key] pub id: u32, pub first: String }
         #[data] pub struct Old { id: u32, steps: Box<RawValue> }
         conversion!(|Old { id, steps }| Self { id, first: steps.get().split('"').nth(1).unwrap().to_owned() });

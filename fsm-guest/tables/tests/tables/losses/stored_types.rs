@@ -29,7 +29,7 @@ const X_LOST: &str = "`all.0.x` would be lost";
 const MOVED: &str = "changes the types of items.all, whose flattened members";
 
 #[test]
-fn a_flattened_option_drops_no_stored_value_without_a_question() {
+fn a_type_change_that_drops_a_stored_value_of_a_flattened_option_needs_confirmation() {
     for objection in [
         content!({"x": 1}, pub struct Inner { x: u8 } => pub struct Inner { x: u8, y: u8 }),
         content!({"x": 1}, pub struct Inner { x: u8 } => pub struct Inner {
@@ -54,7 +54,7 @@ fn a_flattened_option_drops_no_stored_value_without_a_question() {
 }
 
 #[test]
-fn a_flattened_map_drops_no_entry_without_a_question() {
+fn removing_a_flattened_map_with_stored_entries_needs_confirmation() {
     let removed = change!({"size": 1, "x": 2},
         { pub struct Outer { size: u8, #[serde(flatten)] rest: Rest<Value> } } =>
         { pub struct Outer { size: u8 } }
@@ -71,7 +71,7 @@ fn a_flattened_map_drops_no_entry_without_a_question() {
 }
 
 #[test]
-fn a_member_moves_to_another_field_only_after_a_question() {
+fn a_type_change_that_reads_a_stored_value_into_another_field_needs_confirmation() {
     for objection in [
         content!({}, pub struct Inner { x: String } => pub struct Inner { x: Option<String> }),
         change!({"x": 1},
@@ -95,7 +95,7 @@ fn a_member_moves_to_another_field_only_after_a_question() {
 }
 
 #[test]
-fn a_flattened_enum_keeps_its_variants_and_their_fields() {
+fn removing_a_variant_or_retyping_a_field_of_a_flattened_enum_is_reported() {
     let fewer = content!({"kind": "Held"},
         #[serde(tag = "kind")] pub enum Inner { Open, Held } => #[serde(tag = "kind")] pub enum Inner { Open }
     );
@@ -108,7 +108,7 @@ fn a_flattened_enum_keeps_its_variants_and_their_fields() {
 }
 
 #[test]
-fn a_flattened_enum_cannot_get_a_variant_or_repeat_its_tag_in_a_map() {
+fn a_flattened_enum_beside_a_flattened_map_refuses_a_duplicate_tag_and_a_new_variant() {
     macro_rules! marked {
         ($module:ident, $($variants:tt)*) => {
             version!($module { #[key] pub id: u8, pub meta: Option<Meta> }

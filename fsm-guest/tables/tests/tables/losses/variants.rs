@@ -75,7 +75,7 @@ fn a_later_variant_that_reads_all_members_is_accepted() {
 }
 
 #[test]
-fn a_variant_that_is_not_read_does_not_excuse_a_flattened_option() {
+fn a_flattened_option_cannot_drop_a_field_that_only_an_unused_variant_declares() {
     #[data]
     struct Signed<T> {
         #[serde(flatten)]
@@ -93,7 +93,7 @@ fn a_variant_that_is_not_read_does_not_excuse_a_flattened_option() {
 }
 
 #[test]
-fn a_reply_can_have_unknown_fields_but_no_wrong_value() {
+fn a_reply_may_have_unknown_fields_but_is_refused_if_a_known_field_is_invalid() {
     #[data]
     #[serde(untagged)]
     enum Answer {
@@ -161,7 +161,7 @@ fn a_reply_can_have_unknown_fields_but_no_wrong_value() {
 }
 
 #[test]
-fn a_generic_or_shadowing_variant_drops_no_field() {
+fn a_field_dropped_by_a_generic_or_all_optional_untagged_variant_is_refused() {
     #[data]
     #[serde(untagged)]
     enum Either<A, B> {
@@ -193,7 +193,7 @@ fn a_deep_tree_of_untagged_enums_is_read() {
 }
 
 #[test]
-fn a_stored_enum_with_a_stricter_type_drops_no_value_without_a_question() {
+fn a_stricter_type_that_drops_a_stored_value_of_an_untagged_enum_needs_confirmation() {
     macro_rules! with_address {
         ($module:ident, $text:ty) => {
             version!($module { #[key] pub id: u32, pub to: Option<Address> }

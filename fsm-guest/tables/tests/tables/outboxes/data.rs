@@ -40,7 +40,7 @@ telling!(TellsSkipped, Skipped);
 telling!(TellsNested, Nested);
 
 #[test]
-fn data_that_would_come_back_changed_is_not_sent() {
+fn sending_data_that_would_deserialize_to_another_value_is_refused() {
     telling!(Telling, Defaulted);
 
     let (mut test, currency) = (Test::<Telling>::new(), String::new());
@@ -60,7 +60,7 @@ fn a_field_without_a_default_cannot_be_omitted() {
 }
 
 #[test]
-fn imported_data_is_checked_at_any_depth() {
+fn imported_message_data_is_validated_in_nested_fields() {
     let mut test = Test::<AsksNested>::new();
     let mut error = |data: Value| import_error(&mut test, &data).to_string();
     error(json!({"price": {"amount": 5}})).assert_contains("unknown field `price.amount`");
@@ -78,14 +78,14 @@ fn imported_data_is_checked_at_any_depth() {
 }
 
 #[test]
-fn a_version_that_adds_replies_checks_imported_data() {
+fn a_version_that_adds_a_reply_handler_is_refused_if_imported_data_does_not_fit() {
     let mut test = Test::<TellsNested>::new();
     import(&mut test, &json!({"price": {"amount": 5}})).unwrap();
     refusal::<AsksNested>(&test).assert_contains("unknown field `price.amount`");
 }
 
 #[test]
-fn a_field_cannot_move_into_another_field() {
+fn moving_a_field_into_another_field_is_refused_while_old_messages_are_pending() {
     #[data]
     struct Line {
         id: u32,
@@ -136,7 +136,7 @@ fn a_field_cannot_move_into_another_field() {
 }
 
 #[test]
-fn a_refusal_names_the_field_that_a_variant_has_lost_to_another_variant() {
+fn the_refusal_names_a_field_that_moved_from_one_variant_to_another() {
     #[data]
     #[serde(tag = "kind")]
     enum Before {
@@ -161,7 +161,7 @@ fn a_refusal_names_the_field_that_a_variant_has_lost_to_another_variant() {
 }
 
 #[test]
-fn an_omitted_field_cannot_move_into_another_field() {
+fn moving_a_skipped_field_into_another_field_is_refused_while_old_messages_are_pending() {
     #[data]
     struct Cents {
         cents: u32,
@@ -213,7 +213,7 @@ fn an_omitted_field_cannot_move_into_another_field() {
 }
 
 #[test]
-fn a_variant_can_be_renamed_beside_values_that_their_schema_describes_badly() {
+fn a_variant_can_be_renamed_beside_untagged_enums_and_custom_serialized_fields() {
     #[data]
     #[serde(untagged)]
     enum Ids {

@@ -103,7 +103,7 @@ fn edit(test: &mut Test<impl rkv_tables::Service>, number: u32, data: Value) -> 
 
 /// A later version could drop the alias or give it to another field, and the function for replies would get a default.
 #[test]
-fn data_that_needs_the_alias_of_a_field_is_refused() {
+fn imported_or_edited_data_that_uses_a_field_alias_is_refused() {
     let mut test = Test::<Asking>::new();
     let mut refuses = |data: Value, path: &str| {
         import_error(&mut test, &data).assert_contains(&format!("`{path}`"));
@@ -131,7 +131,7 @@ fn data_that_needs_the_alias_of_a_field_is_refused() {
 
 /// An activation compares the aliases of variants, so they cannot be dropped unnoticed.
 #[test]
-fn data_may_have_the_alias_of_a_variant_and_other_spellings_of_its_values() {
+fn imported_data_may_use_variant_aliases_and_alternative_spellings_of_values() {
     let data = json!({
         "price": {"cents": null},
         "methods": ["Coins", "Cash", {"Cheque": {"cents": 5}}],
@@ -150,7 +150,7 @@ fn data_may_have_the_alias_of_a_variant_and_other_spellings_of_its_values() {
 }
 
 #[test]
-fn the_alias_of_a_variant_is_refused_where_no_activation_compares_it() {
+fn a_variant_alias_is_refused_in_map_keys_and_in_untagged_or_flattened_enums() {
     #[data]
     #[derive(PartialEq, Eq, PartialOrd, Ord)]
     enum Key {
@@ -198,14 +198,14 @@ fn the_alias_of_a_variant_is_refused_where_no_activation_compares_it() {
 }
 
 #[test]
-fn a_version_that_adds_replies_refuses_a_message_that_needs_an_alias() {
+fn adding_a_reply_handler_is_refused_if_a_pending_message_uses_a_field_alias() {
     let mut test = Test::<Telling>::new();
     import(&mut test, &json!({"price": {"amount": 5}})).unwrap();
     refusal::<Asking>(&test).assert_contains("`price.amount` has a former");
 }
 
 #[test]
-fn an_edited_message_counts_until_an_activation_can_read_it() {
+fn an_edited_message_beyond_the_scan_limit_blocks_an_activation_if_possibly_incompatible() {
     let mut telling = Test::<TellsShort>::new();
     send_many(&mut telling);
     edit(&mut telling, 1_000, json!({"cents": 5})).unwrap();
@@ -228,7 +228,7 @@ fn an_edited_message_counts_until_an_activation_can_read_it() {
 }
 
 #[test]
-fn an_import_no_longer_counts_behind_the_messages_that_an_activation_reads() {
+fn an_imported_message_within_the_scan_limit_does_not_block_an_activation() {
     let mut test = Test::<TellsShort>::new();
     import(&mut test, &json!({"cents": 5})).unwrap();
     send_many(&mut test);
@@ -236,7 +236,7 @@ fn an_import_no_longer_counts_behind_the_messages_that_an_activation_reads() {
 }
 
 #[test]
-fn messages_are_read_after_an_earlier_release_has_erased_their_type() {
+fn an_activation_validates_pending_messages_whose_stored_type_is_missing() {
     fn forget(test: &mut Test<impl rkv_tables::Service>) {
         let mut shapes = own_value(test, "shapes");
         let stored = shapes["tables"]["pay"].as_object_mut().unwrap();

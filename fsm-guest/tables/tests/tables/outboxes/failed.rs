@@ -41,7 +41,7 @@ fn notes(test: &Test<Till>) -> Vec<String> {
 }
 
 #[test]
-fn a_rejection_is_reported_once_and_the_key_goes_on() {
+fn a_rejection_calls_the_failure_handler_once_and_unblocks_the_next_message_of_the_key() {
     let (mut test, first) = begin();
     (0..2).for_each(|_| fail(&mut test, &first, "card \"declined\"", true));
     assert_eq!(notes(&test), ["1: card \"declined\""]);
@@ -50,7 +50,7 @@ fn a_rejection_is_reported_once_and_the_key_goes_on() {
 }
 
 #[test]
-fn only_the_last_attempt_is_reported() {
+fn the_failure_handler_is_called_only_after_the_last_attempt() {
     let (mut test, first) = begin();
     fail(&mut test, &first, "down", false);
     test.advance(SECOND);
@@ -63,7 +63,7 @@ fn only_the_last_attempt_is_reported() {
 }
 
 #[test]
-fn the_end_of_the_last_lease_is_reported() {
+fn the_failure_handler_is_called_when_the_lease_of_the_last_attempt_expires() {
     let (mut test, _) = begin();
     test.advance(5 * SECOND);
     assert_eq!(data(&take(&mut test, "pay")), [1]);
@@ -77,7 +77,7 @@ fn the_end_of_the_last_lease_is_reported() {
 }
 
 #[test]
-fn a_refusal_is_undone_and_leaves_a_dead_letter() {
+fn a_failure_handler_that_refuses_is_rolled_back_and_leaves_a_dead_letter() {
     let (mut test, first) = begin();
     fail(&mut test, &first, "odd", true);
     assert!(notes(&test).is_empty() && take(&mut test, "pay").is_empty());

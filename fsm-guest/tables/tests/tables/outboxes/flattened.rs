@@ -5,7 +5,7 @@ use super::*;
 use crate::refusal;
 
 #[test]
-fn a_flattened_option_does_not_swallow_the_fields_of_a_message() {
+fn a_version_or_import_is_refused_if_a_flattened_option_would_drop_message_fields() {
     #[data]
     struct Cents {
         cents: u32,
@@ -43,7 +43,7 @@ fn a_flattened_option_does_not_swallow_the_fields_of_a_message() {
 }
 
 #[test]
-fn a_flattened_option_can_be_added_and_skip_a_field() {
+fn adding_a_flattened_option_or_skipping_its_empty_field_is_allowed_with_pending_messages() {
     #[data]
     struct Tags {
         owner: u8,
@@ -88,7 +88,7 @@ fn a_flattened_option_can_be_added_and_skip_a_field() {
 }
 
 #[test]
-fn verify_finds_a_message_that_the_activation_has_not_read() {
+fn verify_finds_an_invalid_message_beyond_the_scan_limit_of_the_activation() {
     macro_rules! with_address {
         ($module:ident, $text:ty) => {
             mod $module {

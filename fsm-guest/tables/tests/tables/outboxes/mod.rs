@@ -101,7 +101,7 @@ fn backlog(test: &mut Test<Shop>) -> (u64, u64) {
 }
 
 #[test]
-fn a_message_belongs_to_its_transaction_and_has_a_size_limit() {
+fn a_message_is_rolled_back_with_its_transaction_and_refused_if_too_large() {
     let mut test = Test::<Shop>::new();
     test.run(|tx| tx.send(Shop::MAIL, &1).and(refuse::<()>(10, "no")))
         .unwrap_err();
@@ -121,7 +121,7 @@ fn a_message_belongs_to_its_transaction_and_has_a_size_limit() {
 }
 
 #[test]
-fn a_lease_ends_and_only_the_newest_one_can_give_the_message_back() {
+fn a_message_is_redelivered_after_its_lease_and_a_fail_with_an_old_receipt_is_ignored() {
     let mut test = Test::<Shop>::new();
     send(&mut test, "a", 1);
     let first = take(&mut test, "mail").remove(0);
@@ -166,7 +166,7 @@ fn a_dead_letter_holds_back_its_key_until_it_is_retried_or_discarded() {
 }
 
 #[test]
-fn a_reply_runs_once_and_a_refused_one_leaves_the_message() {
+fn the_reply_handler_runs_once_and_a_refused_reply_keeps_the_message_pending() {
     let mut test = Test::<Shop>::new();
     test.send(Shop::CHARGE, &7);
     let message = take(&mut test, "charge").remove(0);
@@ -187,7 +187,7 @@ fn a_reply_runs_once_and_a_refused_one_leaves_the_message() {
 }
 
 #[test]
-fn a_feed_has_every_write_also_of_an_operator() {
+fn a_change_feed_records_every_write_including_operator_writes() {
     let mut test = Test::<Shop>::new();
     let order = Order {
         id: 1,
@@ -211,7 +211,7 @@ fn a_feed_has_every_write_also_of_an_operator() {
 }
 
 #[test]
-fn no_call_of_a_consumer_needs_room_in_the_quota() {
+fn consumer_calls_never_increase_storage_use_and_work_with_a_full_quota() {
     let mut test = Test::<Shop>::new();
     (0..24).for_each(|number| send(&mut test, &(number % 12).to_string(), number));
     test.host().set_quota(0);
@@ -245,7 +245,7 @@ fn no_call_of_a_consumer_needs_room_in_the_quota() {
 }
 
 #[test]
-fn a_reply_that_exceeds_the_quota_fails_alone() {
+fn a_reply_that_exceeds_the_quota_is_refused_without_failing_the_ack_call() {
     let mut test = Test::<Shop>::new();
     test.send(Shop::CHARGE, &1);
     let message = take(&mut test, "charge").remove(0);

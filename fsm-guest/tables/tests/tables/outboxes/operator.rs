@@ -6,7 +6,7 @@ use super::*;
 use crate::{inquire, own_value, refusal};
 
 #[test]
-fn an_operator_can_neither_stall_a_key_nor_break_its_order_nor_repeat_a_message() {
+fn operator_edits_cannot_stall_reorder_or_duplicate_the_messages_of_a_key() {
     let mut test = Test::<Shop>::new();
     for (key, number) in [("b", 1), ("a", 2), ("a", 3), ("a", 4)] {
         send(&mut test, key, number);
@@ -57,7 +57,7 @@ pub(super) fn row_of(number: u32, taken: &Value) -> Value {
 }
 
 #[test]
-fn an_outbox_is_replaced_only_with_the_rows_that_depend_on_it() {
+fn an_import_can_replace_an_outbox_only_together_with_its_dependent_tables() {
     struct Bare;
     #[service(outboxes(charge = u32))]
     impl Bare {}
@@ -80,7 +80,7 @@ fn an_outbox_is_replaced_only_with_the_rows_that_depend_on_it() {
 }
 
 #[test]
-fn a_replacement_neither_repeats_nor_loses_the_messages_of_a_table_that_it_leaves_out() {
+fn a_partial_replacing_import_that_would_repeat_or_lose_messages_is_refused() {
     #[table(notes)]
     struct Note {
         #[key]
@@ -117,7 +117,7 @@ fn a_replacement_neither_repeats_nor_loses_the_messages_of_a_table_that_it_leave
 }
 
 #[test]
-fn a_merge_holds_consumers_back_and_keeps_their_leases() {
+fn a_merging_import_blocks_consumers_and_keeps_their_leases() {
     let mut test = Test::<Shop>::new();
     send(&mut test, "a", 1);
     let message = take(&mut test, "mail").remove(0);
@@ -133,7 +133,7 @@ fn a_merge_holds_consumers_back_and_keeps_their_leases() {
 }
 
 #[test]
-fn a_late_acknowledgement_does_not_overtake_a_restored_message() {
+fn a_late_acknowledgement_is_ignored_if_an_import_restored_an_earlier_message_of_the_key() {
     let mut test = Test::<Shop>::new();
     (1..=2).for_each(|number| send(&mut test, "a", number));
     let first = take(&mut test, "mail").remove(0);
@@ -147,7 +147,7 @@ fn a_late_acknowledgement_does_not_overtake_a_restored_message() {
 }
 
 #[test]
-fn no_message_is_deleted_while_the_order_is_rebuilt() {
+fn deleting_a_message_is_refused_while_the_order_index_is_rebuilt() {
     let mut test = Test::<Shop>::new();
     (1..=2).for_each(|number| send(&mut test, "a", number));
     test.operate(json!({"rebuild": {"table": "mail", "index": "order"}}))
@@ -157,7 +157,7 @@ fn no_message_is_deleted_while_the_order_is_rebuilt() {
 }
 
 #[test]
-fn the_check_of_an_import_counts_the_messages_of_a_feed() {
+fn an_import_check_includes_the_size_of_change_feed_messages() {
     let mut test = Test::<Shop>::new();
     let batch = |note: String| json!({"table": "orders", "rows": [{"id": 1, "note": note}]});
     let checked = inquire(&mut test, json!({"check": batch("x".repeat(1 << 20))}));
@@ -176,7 +176,7 @@ fn the_check_of_an_import_counts_the_messages_of_a_feed() {
 }
 
 #[test]
-fn data_from_before_a_rename_does_not_reach_a_function_for_replies() {
+fn imported_data_with_an_old_field_name_is_refused_for_an_outbox_with_a_reply_handler() {
     #[data]
     struct Payment {
         #[serde(default)]

@@ -52,7 +52,7 @@ fn old_data() -> Value {
 }
 
 #[test]
-fn the_last_step_waits_for_the_messages_from_before_the_first_step() {
+fn finishing_a_field_rename_is_refused_while_messages_with_the_old_name_are_pending() {
     let mut second = with_an_old_message().activate::<Second>().unwrap();
     second.run(Second::send).unwrap();
     refusal::<Last>(&second).assert_contains("number 1 has `amount`, and lacks `cents`");
@@ -64,7 +64,7 @@ fn the_last_step_waits_for_the_messages_from_before_the_first_step() {
 }
 
 #[test]
-fn the_last_step_waits_for_imported_messages() {
+fn finishing_a_field_rename_is_refused_while_imported_messages_have_the_old_name() {
     let mut second = Test::<Second>::new();
     import(&mut second, &old_data()).unwrap();
     refusal::<Last>(&second).assert_contains("number 1 has `amount`");
@@ -76,7 +76,7 @@ fn the_last_step_waits_for_imported_messages() {
 }
 
 #[test]
-fn the_types_decide_for_messages_that_are_too_many_to_read() {
+fn messages_beyond_the_scan_limit_are_checked_for_renames_by_their_declared_types() {
     let mut second = Test::<Second>::new();
     second
         .run(|tx| (0..1_000).try_for_each(|_| Second::send(tx)))
@@ -88,7 +88,7 @@ fn the_types_decide_for_messages_that_are_too_many_to_read() {
 }
 
 #[test]
-fn a_rollback_is_no_rename() {
+fn a_rollback_with_pending_messages_is_not_mistaken_for_a_field_rename() {
     let second = with_an_old_message().activate::<Second>().unwrap();
     let mut third = second.activate::<Third>().unwrap();
     third.run(Third::send).unwrap();
@@ -96,7 +96,7 @@ fn a_rollback_is_no_rename() {
 }
 
 #[test]
-fn only_versions_that_have_sent_a_message_count() {
+fn rename_detection_considers_only_versions_that_have_sent_a_message() {
     let mut second = with_an_old_message().activate::<Second>().unwrap();
     second.activate::<Other>().unwrap();
     second.run(Second::send).unwrap();
@@ -104,7 +104,7 @@ fn only_versions_that_have_sent_a_message_count() {
 }
 
 #[test]
-fn data_that_is_no_plain_object_is_compared_as_a_whole() {
+fn data_with_a_flattened_map_is_compared_as_a_whole_type_and_a_change_warns() {
     #[data]
     struct Flat {
         id: u32,
@@ -127,7 +127,7 @@ fn data_that_is_no_plain_object_is_compared_as_a_whole() {
 }
 
 #[test]
-fn an_empty_type_can_get_a_field_and_an_optional_type_is_another_type() {
+fn an_empty_struct_can_gain_a_field_but_an_option_cannot_become_a_struct() {
     #[data]
     struct Nothing {}
 

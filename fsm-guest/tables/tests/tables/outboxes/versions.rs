@@ -29,7 +29,7 @@ fn a_version_that_would_misread_waiting_messages_is_refused_or_warns() {
 }
 
 #[test]
-fn a_change_of_the_data_no_longer_counts_when_the_older_messages_are_delivered() {
+fn a_changed_data_type_stops_blocking_activation_once_old_messages_are_delivered() {
     struct Retyped;
     #[service(tables(Order), outboxes(mail = String))]
     impl Retyped {}
@@ -56,7 +56,7 @@ fn a_change_of_the_data_no_longer_counts_when_the_older_messages_are_delivered()
 }
 
 #[test]
-fn a_version_without_a_required_field_can_return_while_messages_wait() {
+fn rolling_back_an_added_required_field_is_allowed_while_old_messages_are_pending() {
     #[data]
     struct Short {
         to: u32,
@@ -90,7 +90,7 @@ fn a_version_without_a_required_field_can_return_while_messages_wait() {
 }
 
 #[test]
-fn a_consumer_that_was_not_asked_for_a_reply_gives_none() {
+fn an_ack_without_a_reply_is_refused_after_an_activation_adds_a_reply_handler() {
     struct Asking;
     #[service(tables(Order), outboxes(mail(data = u32, reply = Self::mailed)))]
     impl Asking {
@@ -111,7 +111,7 @@ fn a_consumer_that_was_not_asked_for_a_reply_gives_none() {
 }
 
 #[test]
-fn a_feed_warns_of_the_writes_that_it_has_missed() {
+fn reactivating_a_change_feed_warns_of_missed_writes() {
     #[table(notes)]
     struct Note {
         #[key]
@@ -196,7 +196,7 @@ fn a_renamed_outbox_keeps_its_messages_and_a_taken_name_is_refused() {
 }
 
 #[test]
-fn the_default_of_a_skipped_field_is_part_of_a_waiting_message() {
+fn changing_a_field_that_pending_messages_may_have_omitted_gives_a_warning() {
     #[data]
     struct Skipped {
         #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -242,7 +242,7 @@ fn the_default_of_a_skipped_field_is_part_of_a_waiting_message() {
 }
 
 #[test]
-fn narrower_data_is_judged_by_the_waiting_messages() {
+fn narrowing_the_data_type_is_allowed_only_if_all_pending_messages_fit() {
     asking!(Narrow, u8);
     asking!(Wide, u32);
 

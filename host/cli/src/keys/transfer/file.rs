@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn each_format_is_read_however_it_was_saved() {
+    fn each_format_is_parsed_regardless_of_encoding_bom_and_line_endings() {
         let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| {
             let marked = format!("\u{feff}{text}");
             marked.encode_utf16().flat_map(bytes).collect::<Vec<u8>>()
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_is_refused_with_its_line() {
+    fn an_invalid_record_is_refused_with_its_line_number() {
         for (line, reason) in [
             (r#"{"key":"t","val":"1"}"#, "`val` is unknown"),
             (r#"{"key":"t"}"#, "`value` is missing"),
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_keys_alone_is_refused_beside_one_with_values() {
+    fn a_keys_only_listing_is_refused_even_beside_a_listing_with_values() {
         let full = r#"{"header":{},"kvs":[{"key":"YQ==","value":"MQ==","mod_revision":2}]}"#;
         let bare = r#"{"header":{},"kvs":[{"key":"YQ==","mod_revision":2}]}"#;
         for (file, line) in [([full, bare], "line 2"), ([bare, full], "line 1")] {
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_read_or_refused_with_a_line_that_it_has() {
+    fn a_corrupted_file_is_parsed_or_refused_with_a_valid_line_number() {
         let (mut random, files) = (fastrand::Rng::with_seed(1), files());
         for _ in 0..10_000 {
             let mut file = files[random.usize(..files.len())].clone().into_bytes();

@@ -335,7 +335,7 @@ mod tests {
     use crate::machine::tables::schema_with;
 
     #[test]
-    fn only_a_service_with_an_outbox_gets_consumers_and_leaves_their_names() {
+    fn consumers_are_generated_only_for_outboxes_and_clashing_type_names_are_renamed() {
         let messages = json!({"properties": {"messages": {"items": {"properties": {
             "data": {"$ref": "#/components/schemas/Rejected"}, "reply": {"type": "string"},
         }}}}});
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn hooks_come_on_request_and_types_keep_the_names_of_earlier_clients() {
+    fn react_hooks_are_generated_only_on_request_and_type_names_stay_backward_compatible() {
         let schema = json!({
             "types": {"Map": {}, "Set": {}, "Problem": {}, "RkvList": {}},
         });
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_texts_of_a_module_stay_data() {
+    fn names_and_docs_of_a_module_are_escaped_in_the_generated_code() {
         let row = json!({"type": "object", "description": "a */ evil() /*", "properties": {"a\"b": {"type": "integer", "format": "uint64"}}});
         let function = json!({"doc": "x\n*/", "arguments": {"type": "object"}, "result": {"$ref": "#/components/schemas/options"}});
         let schema = json!({

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn changed_added_and_removed_rows_keep_their_digits() {
+    fn a_diff_finds_changed_added_and_removed_rows_without_rounding_large_numbers() {
         let (same, old, new) = (
             r#"{"id":1}"#,
             r#"{"id":2,"n":1234567890123456789}"#,
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn an_export_that_was_cut_off_deletes_nothing() {
+    fn a_truncated_export_is_an_error_instead_of_a_diff_with_removed_rows() {
         let error = between([&[r#"{"id":1}"#], &[]], "").err().unwrap();
         assert!(format!("{error:#}").contains("its end is missing"));
     }

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_and_fields_follow_their_stored_names() {
+    fn exported_tables_and_fields_are_matched_by_their_stored_names() {
         let header = Header::parse(EXPORT, &[]).unwrap();
         for (schema, targets, renamed) in [
             (service("items", "items2", "note"), [Some("items"), None], 1),
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_does_not_go_to_a_new_field_that_has_its_old_name() {
+    fn an_exported_field_maps_to_its_renamed_field_not_to_a_new_field_with_its_old_name() {
         let mut schema = service("copy", "items2", "memo");
         let columns = schema.columns.get_mut("copy").unwrap();
         let mut title = columns[0].clone();
@@ -197,14 +197,14 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_is_hidden_now_keeps_its_stored_name() {
+    fn an_exported_field_that_was_since_removed_is_imported_under_its_stored_name() {
         let mut schema = service("copy", "items2", "memo");
         schema.hidden_fields = [("copy".to_owned(), vec!["note".to_owned()])].into();
         assert_renamed(&schema, "note");
     }
 
     #[test]
-    fn a_table_that_is_hidden_now_does_not_go_to_a_new_table_that_has_its_name() {
+    fn an_exported_table_that_was_since_removed_does_not_map_to_a_new_table_of_that_name() {
         let mut schema = service("copy", "copy", "memo");
         schema.unused_tables = vec!["items2".to_owned()];
         let header = Header::parse(EXPORT, &[]).unwrap();
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_conversion_gets_the_stored_names() {
+    fn rows_of_an_older_table_version_are_imported_with_their_stored_field_names() {
         let mut schema = service("copy", "items2", "memo");
         schema.tables.get_mut("copy").unwrap().version = 2;
         assert_renamed(&schema, "note");

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn utf16_is_read_before_its_end() {
+    fn utf16_input_is_decoded_as_a_stream_without_waiting_for_its_end() {
         let start: Vec<u8> = "\u{feff}a😀\n"
             .encode_utf16()
             .flat_map(u16::to_le_bytes)
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs much time"]
-    fn endless_input_is_refused_with_the_limit() {
+    fn endless_input_is_refused_and_the_error_names_the_limit() {
         for (byte, reason) in [(b'\n', "2000000 blank lines"), (b'a', "64 MiB")] {
             let error = Lines::new(io::repeat(byte))
                 .unwrap()

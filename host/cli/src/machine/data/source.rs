@@ -350,7 +350,7 @@ mod tests {
     use crate::machine::tables::schema_with;
 
     #[test]
-    fn rows_get_the_version_of_the_start_and_a_misspelt_table_is_refused() {
+    fn rows_default_to_the_current_table_version_and_an_unknown_table_is_refused() {
         let schema = schema_with(json!({
             "tables": {"t": {"row": {}, "key": ["id"], "version": 3, "indexes": {}}},
             "columns": {"t": [{"name": "id", "type": "integer", "nullable": false, "required": true}]},

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn each_function_is_compared_with_its_own_past() {
+    fn the_failure_rate_of_each_function_is_compared_with_its_own_baseline() {
         let mut counts = Counts::new([&service("bid", 1_000, 100)]);
         assert!(counts.add(1, &service("bid", 1, 1)).is_none());
         assert!(counts.add(1, &service("bid", 100, 14)).is_none());

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_are_lines_and_an_error_quotes_no_secret() {
+    fn headers_are_parsed_one_per_line_and_errors_do_not_quote_secrets() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let text = "\u{feff}# Mail\r\nAuthorization: Bearer a:b\r\n\r\nX-A:1\nx-a: 2";
         std::fs::write(&file, text).unwrap();

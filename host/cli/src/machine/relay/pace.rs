@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_relay_that_finds_nothing_neither_spins_nor_sleeps_for_ever() {
+    fn an_idle_relay_backs_off_exponentially_and_polls_at_least_every_idle_interval() {
         let now = Instant::now();
         let mut pace = Pace::new(now);
         let pauses_ms = [(); 9].map(|()| {

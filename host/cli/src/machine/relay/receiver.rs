@@ -312,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_signature_is_that_of_openssl() {
+    fn the_signature_matches_the_hmac_computed_by_openssl() {
         // printf 'id.7.{}' | openssl dgst -sha256 -hmac 0123456789abcdef -binary | base64
         let secret = parse_secret("whsec_MDEyMzQ1Njc4OWFiY2RlZg==\r\n").unwrap();
         assert_eq!(
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_is_json_or_text_and_never_a_part() {
+    fn a_response_body_becomes_json_or_a_string_and_is_refused_if_truncated_or_binary() {
         let reply = |bytes: &[u8], is_whole| {
             Body {
                 bytes: bytes.to_vec(),

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wait_is_seconds_or_a_date_and_has_bounds() {
+    fn retry_after_is_parsed_as_seconds_or_a_date_and_clamped() {
         let now = parse_http_date("Sun, 06 Nov 1994 08:49:00 GMT").unwrap();
         let mut headers = HeaderMap::new();
         for (text, seconds) in [
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_delays_an_attempt_and_never_brings_it_forward() {
+    fn retry_after_applies_only_if_longer_than_the_normal_backoff() {
         let after = |(seconds, attempt)| after_ms(Duration::from_secs(seconds), attempt);
         assert_eq!(
             [(1, 1), (5, 3), (5, 4), (300, 99), (301, 99)].map(after),
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_busy_receiver_pauses_the_relay() {
+    fn only_429_or_503_with_retry_after_pauses_the_relay() {
         let of = |(status, wait)| pause(StatusCode::from_u16(status).unwrap(), wait);
         let hour = Some(MAX_WAIT);
         assert_eq!(

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_receiver_gets_nothing_then_one_request_then_more() {
+    fn a_busy_receiver_pauses_requests_and_concurrency_then_ramps_up_from_one() {
         let now = Instant::now();
         let (mut throttle, later) = (Throttle::new(32, now), now + SECOND);
         assert_eq!(

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_self_signed_certificate_needs_trust_its_name_and_its_dates() {
+    fn a_self_signed_certificate_must_be_trusted_match_the_host_and_be_unexpired() {
         let (named, bare) = (self_signed(&["mail.test"], 3000), self_signed(&[], 3000));
         let (expired, other) = (
             self_signed(&["mail.test"], 2000),

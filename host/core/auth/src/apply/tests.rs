@@ -54,7 +54,7 @@ fn enabled() -> Auth {
 }
 
 #[test]
-fn the_revision_grows_as_that_of_etcd() {
+fn the_auth_revision_increases_for_the_same_commands_as_in_etcd() {
     let mut auth = enabled();
     assert_eq!(auth.revision(), 3);
     for (kind, revision) in [
@@ -75,7 +75,7 @@ fn the_revision_grows_as_that_of_etcd() {
 }
 
 #[test]
-fn root_stays_while_authentication_is_on() {
+fn the_root_user_and_role_cannot_be_removed_while_authentication_is_on() {
     let mut auth = enabled();
     for kind in [
         Kind::DeleteUser(ROOT.to_owned()),
@@ -89,7 +89,7 @@ fn root_stays_while_authentication_is_on() {
 }
 
 #[test]
-fn a_user_has_the_union_of_its_roles() {
+fn a_user_has_the_union_of_the_permissions_of_its_roles() {
     let mut auth = enabled();
     auth.apply(Kind::AddUser(user("a"))).unwrap();
     for (role, key, end) in [("low", "r1", "r5"), ("high", "r5", "r9")] {
@@ -117,7 +117,7 @@ fn a_user_has_the_union_of_its_roles() {
 }
 
 #[test]
-fn permissions_that_mean_nothing_are_refused() {
+fn permissions_with_an_empty_range_or_an_unknown_access_type_are_refused() {
     let mut auth = enabled();
     auth.apply(Kind::AddRole("r".to_owned())).unwrap();
     for bad in [
@@ -136,7 +136,7 @@ fn permissions_that_mean_nothing_are_refused() {
 }
 
 #[test]
-fn tokens_end_with_their_time_their_password_and_their_user() {
+fn a_token_is_invalid_after_expiry_a_password_change_or_deletion_of_its_user() {
     let mut auth = enabled();
     auth.apply(Kind::AddUser(user("a"))).unwrap();
     auth.apply(token("a", "", 10, 1)).unwrap();
@@ -154,14 +154,14 @@ fn tokens_end_with_their_time_their_password_and_their_user() {
 }
 
 #[test]
-fn hashes_are_in_no_log() {
+fn password_hashes_are_omitted_from_debug_output() {
     let auth = enabled();
     let texts = format!("{auth:?} {:?} {:?}", auth.users, Kind::AddUser(user("a")));
     assert!(!texts.contains("hash"), "{texts}");
 }
 
 #[test]
-fn certificates_end_with_their_user_or_are_revoked() {
+fn certificates_are_invalid_after_deletion_of_their_user_or_revocation() {
     let mut auth = enabled();
     auth.apply(Kind::AddUser(user("a"))).unwrap();
     assert!(!auth.has_revoked("a", 0));
@@ -190,7 +190,7 @@ fn certificates_end_with_their_user_or_are_revoked() {
 }
 
 #[test]
-fn only_logins_that_have_not_been_ended_are_prolonged() {
+fn prolong_extends_only_login_tokens_that_have_not_been_revoked() {
     let mut auth = enabled();
     auth.apply(Kind::AddUser(user("a"))).unwrap();
     auth.apply(token("a", "", 10, 1)).unwrap();
@@ -212,7 +212,7 @@ fn only_logins_that_have_not_been_ended_are_prolonged() {
 }
 
 #[test]
-fn an_invitation_is_claimed_by_one_node_any_number_of_times() {
+fn an_invitation_can_be_claimed_repeatedly_but_only_by_the_same_node() {
     let mut auth = enabled();
     auth.invitations.insert("secret".to_owned(), 9);
     let claim = |by: &str| {
@@ -230,7 +230,7 @@ fn an_invitation_is_claimed_by_one_node_any_number_of_times() {
 }
 
 #[test]
-fn a_role_has_single_commands_until_they_or_their_machine_are_taken_away() {
+fn per_command_grants_can_be_revoked_individually_or_for_a_whole_machine() {
     let mut auth = enabled();
     auth.apply(Kind::AddRole("desk".to_owned())).unwrap();
     auth.apply(Kind::AddUser(user("clerk"))).unwrap();

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_state_of_a_failure_stays_until_too_many_different_keys_have_changed() {
+    fn the_oldest_state_stays_restorable_until_too_many_distinct_keys_have_changed() {
         let (mut intervals, mut map) = (Intervals::default(), Map::default());
         (0..100_u64).for_each(|key| drop(map.set(&key.to_be_bytes(), Some(&vec![0xff; 1 << 20]))));
         map.add_flush_point(None).unwrap();

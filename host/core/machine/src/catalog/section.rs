@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_are_read_back() {
+    fn labels_round_trip_and_damaged_labels_are_refused() {
         let module = ModuleId([7; 32]);
         let kinds = [
             Kind::Module(module),

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn the_family_outlasts_new_secrets_and_snapshots() {
+    fn the_cluster_family_id_is_unchanged_by_secret_rotation_and_snapshots() {
         use rkv_wire::Wire;
 
         let mut cluster = ClusterState::default();
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_between_pieces_ends_the_upload() {
+    fn a_gap_between_chunks_aborts_the_upload() {
         let mut state = ClusterState::default();
         let module = ModuleId([1; 32]);
         state.add_chunk(module, 0, b"ab", 10).unwrap();

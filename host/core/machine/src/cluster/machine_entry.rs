@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_proposal_is_damage_only_at_a_known_log_version() {
+    fn an_unknown_proposal_is_a_decode_error_only_at_a_known_log_version() {
         let entry = |log_version| MachineEntry {
             proposal: Some(Proposal::Unknown),
             ..MachineEntry::empty(LogId::new_term_index(1, 2), log_version)

@@ -103,7 +103,7 @@ mod tests {
 
     /// The values are from Python's `hashlib`. They decide on results, so they are part of log version 12.
     #[test]
-    fn seeds_follow_from_the_secret_and_the_index() {
+    fn seeds_are_derived_deterministically_from_the_secret_and_the_log_index() {
         let expected = EntrySeeds {
             own: 0x9037_2ecc_8be9_3df6,
             timers: Some(0x9a02_eb83_ef7e_c8ed),

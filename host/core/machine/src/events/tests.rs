@@ -62,7 +62,7 @@ async fn after(events: &Events, from: &str) -> Vec<String> {
 }
 
 #[test]
-fn ids_are_text_and_in_the_order_of_the_log() {
+fn event_ids_round_trip_as_text_and_sort_in_log_order() {
     for text in ["0.0", "7.12", "18446744073709551615.0", "9"] {
         assert_eq!(id(text).to_string(), text);
     }
@@ -73,7 +73,7 @@ fn ids_are_text_and_in_the_order_of_the_log() {
 }
 
 #[tokio::test]
-async fn a_reader_gets_what_comes_after_its_id_in_order() {
+async fn a_reader_gets_the_events_after_its_start_id_in_order() {
     let events = Events::with(ROOMY);
     apply(&events, 3, 2, "a");
     apply(&events, 5, 3, "a");
@@ -167,7 +167,7 @@ async fn a_slow_reader_gets_one_missed_message_and_continues() {
 }
 
 #[tokio::test]
-async fn a_snapshot_in_place_of_entries_leaves_a_gap() {
+async fn installing_a_snapshot_that_skips_entries_makes_readers_report_missed_events() {
     let events = Events::with(ROOMY);
     apply(&events, 3, 1, "a");
     let mut reader = reader_after(&events, "0");
@@ -181,7 +181,7 @@ async fn a_snapshot_in_place_of_entries_leaves_a_gap() {
 }
 
 #[tokio::test]
-async fn a_snapshot_of_applied_entries_leaves_no_gap() {
+async fn installing_a_snapshot_of_already_applied_entries_loses_no_events() {
     let events = Events::with(ROOMY);
     apply(&events, 3, 1, "a");
     apply(&events, 4, 0, "a");

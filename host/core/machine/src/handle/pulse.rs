@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_time_in_one_call_adds_up() {
+    fn busy_time_covers_only_the_current_call_and_is_zero_when_idle() {
         let (pulse, start) = (Pulse::default(), Instant::now());
         let at = |seconds| {
             pulse

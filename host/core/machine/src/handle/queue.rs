@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_other_machines_are_done_once_nothing_waits() {
+    fn an_idle_queue_advances_its_done_index_past_entries_of_other_machines() {
         let id = |index| Some(LogId::new_term_index(1, index));
         let dispatched = Arc::default();
         let queue = Queue::new(&dispatched);

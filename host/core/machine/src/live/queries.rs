@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_queries_share_an_entry_and_the_last_subscriber_leaves_nothing_behind() {
+    fn equal_queries_share_one_entry_that_is_removed_with_the_last_subscriber() {
         let mut queries = Queries::default();
         let [first, second] = [(); 2].map(|()| subscribe(&mut queries, None, "a", 0).0);
         assert_eq!((first, queries.totals().queries), (second, 1));
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payer_without_fuel_delays_only_the_queries_that_nobody_shares() {
+    fn a_user_without_fuel_delays_only_unshared_queries() {
         let (mut queries, since) = (Queries::default(), Instant::now() - BEHIND);
         let (own, _) = subscribe(&mut queries, Some("ann"), "own", 0);
         let (costly, outcomes) = subscribe(&mut queries, Some("ann"), "costly", 0);

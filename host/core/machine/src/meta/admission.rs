@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_without_a_key_drops_expired_keys_except_in_older_logs() {
+    fn a_command_without_an_idempotency_key_drops_expired_keys_since_log_version_10() {
         for version in [10, 9] {
             let mut meta = MachineMeta::default();
             send(&mut meta, 1, version, 0, Some("key"));
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_outlasts_the_end_of_a_long_hold_except_in_older_logs() {
+    fn an_idempotency_key_survives_a_long_clock_pause_since_log_version_9() {
         for (version, twice) in [(9, false), (8, true)] {
             let mut meta = MachineMeta {
                 paused_ms: Some(0),

@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_key_keeps_its_command_while_others_come_and_go() {
+    fn idempotency_key_lookups_stay_correct_after_eviction_truncation_and_decoding() {
         let add = |keys: &mut BareKeys, index: LogIndex| {
             let bare = Bare {
                 command: beginning(&Sha256::digest("command")),

@@ -152,13 +152,13 @@ mod tests {
     }
 
     #[test]
-    fn the_text_of_a_rejection_does_not_matter() {
+    fn the_text_of_a_rejection_does_not_affect_the_digest() {
         let rejected = |text: &str| vec![(Reply::Rejected(text.to_owned()), vec![])];
         assert_eq!(digest_of(&rejected("a")), digest_of(&rejected("b")));
     }
 
     #[test]
-    fn the_last_marks_are_remembered() {
+    fn only_a_bounded_number_of_the_newest_digests_is_kept() {
         let mut state = MachineMeta::default();
         for index in 0..40 {
             state.fold(index, &Reply::Done, &[]);

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn each_sequence_leaves_its_module_and_its_rollback_state() {
+    fn activation_and_rollback_sequences_end_with_the_expected_module_and_rollback_state() {
         #[rustfmt::skip]
         let table = [
             // steps                 active, the step before which the rollback state was present, loses a last copy

@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_purpose_and_condition_has_its_plan() {
+    fn the_snapshot_plan_depends_on_the_purpose_and_the_condition_of_the_machine() {
         use Content::{Heap, LastGood, MapRef, Pairs, PairsAtFlushPoint};
 
         let stored = |since_flush_point| Condition::Stored { since_flush_point };

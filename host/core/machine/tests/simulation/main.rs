@@ -115,19 +115,19 @@ fn reach(seeds: Range<u64>, mut spare: Range<u64>, kinds: &[&str]) {
 
 #[test]
 #[ignore = "needs much time"]
-fn the_first_seeds_reach_every_kind_of_step_and_reply() {
+fn the_fixed_seeds_cover_every_kind_of_step_and_reply() {
     reach(GATE, Range::default(), KINDS);
 }
 
 #[test]
 #[ignore = "needs much time"]
-fn the_seeds_with_maps_reach_every_change_and_fate_of_a_map() {
+fn the_seeds_with_maps_cover_every_kind_of_map_event() {
     reach(GATE_WITH_MAPS, Range::default(), KINDS_WITH_MAPS);
 }
 
 #[test]
 #[ignore = "needs much time"]
-fn the_seeds_with_faulty_disks_reach_every_fault() {
+fn the_seeds_with_faulty_disks_cover_every_kind_of_disk_fault() {
     reach(GATE_WITH_DISKS, FOR_RARE_FAULTS, KINDS_WITH_DISKS);
 }
 
@@ -135,12 +135,12 @@ fn the_seeds_with_faulty_disks_reach_every_fault() {
 /// own.
 #[test]
 #[ignore = "needs much time"]
-fn a_snapshot_before_a_gap_in_the_log_is_no_base_of_a_replay() {
+fn a_replay_does_not_start_from_a_snapshot_before_a_gap_in_the_log() {
     run(331..332);
 }
 
 #[test]
-fn batches_do_not_move_a_flush_point() {
+fn flush_points_do_not_depend_on_batch_boundaries() {
     scene(|world| world.walk_with_flush_point_before_refusal());
 }
 
@@ -150,19 +150,19 @@ fn a_map_is_never_ahead_of_the_log_after_a_power_failure() {
 }
 
 #[test]
-fn newer_snapshots_do_not_outdate_one_for_a_peer() {
+fn a_snapshot_being_sent_to_a_peer_stays_usable_after_newer_snapshots() {
     scene(|world| world.walk_with_slow_transfer());
 }
 
 #[test]
-fn a_node_starts_from_a_mixed_copy_whose_files_fit_together() {
+fn a_node_starts_from_files_copied_at_different_times_if_they_are_consistent() {
     let history = scene(|world| world.walk_with_harmless_mixed_copy());
     assert!(history.kinds().any(|kind| kind == "mixed copy"));
 }
 
 #[test]
 #[ignore = "needs much time"]
-fn a_seed_repeats_its_history() {
+fn the_same_seed_produces_the_same_history() {
     let modules = Modules::new();
     for seed in [GATE.end, GATE_WITH_MAPS.end] {
         let (first, second) = (passing(seed, &modules), passing(seed, &modules));

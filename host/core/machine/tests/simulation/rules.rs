@@ -126,7 +126,7 @@ fn walk(seed: u64, engine: &Engine) -> Checked<Vec<u32>> {
 }
 
 #[test]
-fn rules_decide_alike_after_restarts_snapshots_and_switches() {
+fn key_rules_give_the_same_verdicts_after_restarts_snapshots_and_module_switches() {
     let (modules, seed) = (Modules::new(), crate::number("RKV_SEED").unwrap_or(1));
     let codes = rkv_wasm::with_guest_stack(|| walk(seed, &modules.engine))
         .unwrap()

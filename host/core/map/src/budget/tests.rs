@@ -10,7 +10,7 @@ fn disk(total_mib: u64, free_mib: u64) -> Space {
 }
 
 #[test]
-fn on_a_shared_disk_the_reserve_and_the_log_follow_the_nodes_share() {
+fn on_a_shared_disk_the_reserve_and_log_budget_scale_with_the_space_the_node_can_use() {
     for (total_mib, free_mib, own_mib, reserve_mib, log_mib, has_room) in [
         (6 << 10, 449, 7, 57, 114, true),
         (100 << 10, 1 << 10, 8, 129, 258, true),
@@ -61,7 +61,7 @@ fn every_operation_fits_beside_the_default_quota_and_a_full_log() {
 }
 
 #[test]
-fn the_table_in_the_manual_is_right() {
+fn the_sizing_table_in_the_docs_matches_the_computed_budgets() {
     let page = include_str!("../../../../../docs/operating/sizing.md").replace(',', "");
     for (name, total_mib) in [
         ("128 MiB", 128),
@@ -81,7 +81,7 @@ fn the_table_in_the_manual_is_right() {
 }
 
 #[test]
-fn a_refusal_has_both_numbers_and_a_remedy() {
+fn a_disk_space_error_states_the_needed_space_the_available_space_and_a_remedy() {
     let backup = Operation::Backup { size: 24 * MIB };
     assert_eq!(disk(128, 40).check(backup), Ok(()));
     let refusal = disk(128, 39).check(backup).unwrap_err().to_string();
@@ -114,7 +114,7 @@ fn only_a_large_disk_lets_the_log_exceed_its_budget() {
 }
 
 #[test]
-fn two_operations_do_not_count_on_the_same_space() {
+fn two_operations_cannot_reserve_the_same_free_space() {
     let folder = tempfile::tempdir().unwrap();
     let budget = Budget::new(Arc::new(OsFolder(folder.path().to_owned())));
     let disk = budget.disk();
@@ -131,7 +131,7 @@ fn two_operations_do_not_count_on_the_same_space() {
 }
 
 #[test]
-fn unflushed_writes_take_room_and_unused_pages_replace_half_of_the_reserve() {
+fn room_to_grow_shrinks_with_unflushed_writes_and_grows_with_unused_pages() {
     let room_mib = |free_mib, [file, data, unflushed]: [u64; 3]| {
         let [file, data, unflushed] = [file, data, unflushed].map(|mib| mib * MIB);
         let map = MapSizes {

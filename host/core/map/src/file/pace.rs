@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_faster_writer_reaches_no_limit_and_keeps_the_flushes_busy() {
+    fn throttling_keeps_a_fast_writer_below_the_backlog_limit_and_near_full_flush_throughput() {
         for bytes in [100, 160 << 10] {
             for per_layer in [[1_500; 3], [2_000; 3], [1_200, 2_400, 1_800]] {
                 let seen = simulate(bytes, &per_layer.map(ms));

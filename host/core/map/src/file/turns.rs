@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flush_waits_for_the_earlier_nodes_unless_it_would_fall_behind() {
+    fn flushes_are_staggered_across_nodes_unless_the_delay_would_cause_a_backlog() {
         let delay_ms = |earlier_nodes, took_ms, interval_ms| {
             let (turn, due, took) = (
                 Turn::default(),

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_count_visits_only_the_edges_of_its_span() {
+    fn a_repeated_range_count_uses_cached_counts_and_scans_only_the_range_edges() {
         let (mut map, mut counts, visits) = (Map::default(), Counts::default(), Cell::new(0));
         for key in 0..=255 {
             map.set(&[key], Some(b"")).unwrap();

@@ -38,7 +38,7 @@ fn first_keys(map: &Map, span: Span<'_>, most: usize) -> Vec<u32> {
 }
 
 #[test]
-fn deleting_large_values_and_undoing_that_keeps_none_of_them_in_memory() {
+fn deleting_large_values_and_undoing_the_deletes_uses_bounded_memory() {
     let folder = TempDir::new().unwrap();
     let mut map = filled(&folder, 48, &vec![7; MIB]);
     let delete_all = |map: &mut Map| {
@@ -61,7 +61,7 @@ fn deleting_large_values_and_undoing_that_keeps_none_of_them_in_memory() {
 }
 
 #[test]
-fn a_transaction_holds_each_changed_key_once_and_no_key_that_came_and_went() {
+fn a_transaction_buffers_each_changed_key_once_and_no_key_created_and_then_deleted() {
     let mut map = Map::default();
     map.mark();
     for round in 0..100_u8 {
@@ -88,7 +88,7 @@ fn every_write_and_its_undoing_count_towards_a_flush_point() {
 }
 
 #[test]
-fn taking_the_first_or_last_pair_again_and_again_is_not_quadratic() {
+fn repeatedly_removing_the_first_or_last_pair_is_not_quadratic() {
     const KEYS: u32 = 2_000;
     for backwards in [false, true] {
         let folder = TempDir::new().unwrap();
@@ -113,7 +113,7 @@ fn taking_the_first_or_last_pair_again_and_again_is_not_quadratic() {
 }
 
 #[test]
-fn gaps_never_hide_a_pair() {
+fn scans_that_skip_deleted_ranges_never_miss_a_pair() {
     const KEYS: u32 = 300;
     for seed in 0..8 {
         let (rng, folder) = (&mut Rng::with_seed(seed), TempDir::new().unwrap());
@@ -161,7 +161,7 @@ fn gaps_never_hide_a_pair() {
 }
 
 #[test]
-fn a_bounded_map_gives_up_a_rollback_state_of_too_many_keys() {
+fn a_bounded_map_drops_a_rollback_state_that_exceeds_the_key_limit() {
     for is_bounded in [false, true] {
         let mut map = Map::default();
         map.set_bounded(is_bounded);
@@ -175,7 +175,7 @@ fn a_bounded_map_gives_up_a_rollback_state_of_too_many_keys() {
 }
 
 #[test]
-fn a_flush_point_waits_while_earlier_ones_would_take_long_to_apply_again() {
+fn adding_a_flush_point_blocks_while_unflushed_work_would_take_too_long_to_replay() {
     let folder = TempDir::new().unwrap();
     let maps = maps_in(&folder, Flushing::Threads);
     let mut map = maps.create().unwrap();
@@ -204,7 +204,7 @@ fn a_flush_point_waits_while_earlier_ones_would_take_long_to_apply_again() {
 }
 
 #[test]
-fn a_snapshot_leaves_its_flush_to_the_flush_thread() {
+fn the_flush_that_a_snapshot_waits_for_runs_on_the_flush_thread() {
     let folder = TempDir::new().unwrap();
     let maps = maps_in(&folder, Flushing::Threads);
     let mut map = maps.create().unwrap();

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_known_until_any_of_its_bytes_changes() {
+    fn a_written_page_is_remembered_until_overwritten_truncated_or_synced() {
         let mut written = Written::default();
         for start in [0, 4, 8, 12, 16] {
             written.note(start, start + 4, Some(7));

@@ -106,7 +106,7 @@ mod tests {
     use crate::testing::{fill, maps_in};
 
     #[test]
-    fn large_values_fill_their_pages_once_the_format_allows_it() {
+    fn splitting_large_values_into_pieces_reduces_the_file_size() {
         for (pairs, value_bytes) in [(500, 4 << 10), (50, 40 << 10)] {
             let (folder, may_split) = (TempDir::new().unwrap(), Arc::<AtomicBool>::default());
             let maps = maps_in(&folder, Flushing::ByHand).splitting_if(Arc::clone(&may_split));

@@ -130,7 +130,7 @@ mod tests {
     use crate::tree::Tree;
 
     #[test]
-    fn sliding_scans_use_windows_and_find_the_same_pairs() {
+    fn consecutive_scans_use_the_read_ahead_window_and_return_the_correct_pairs() {
         let mut rng = fastrand::Rng::with_seed(1);
         let key = |number: u32| number.to_be_bytes();
         let size = |number: u32| {

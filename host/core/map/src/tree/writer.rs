@@ -196,7 +196,7 @@ mod tests {
     use crate::tree::Tree;
 
     #[test]
-    fn runs_of_new_and_deleted_keys_give_the_same_pairs_as_single_writes() {
+    fn bulk_inserts_and_deletes_give_the_same_pairs_as_a_btree_map() {
         let tree = Tree::create(InMemoryBackend::new(), None).unwrap();
         let (mut rng, mut expected) = (fastrand::Rng::with_seed(1), BTreeMap::new());
         for round in 0..60 {

@@ -40,7 +40,7 @@ async fn meet(
 }
 
 #[tokio::test]
-async fn nodes_know_each_other_by_name() {
+async fn a_tls_handshake_proves_the_node_id_and_cluster_id_of_the_peer() {
     let authority = found("nodes").unwrap();
     let (one, two) = (node(&authority, 1, true), node(&authority, 2, true));
     let (dialled, accepted) = meet(&one, &two).await;
@@ -55,7 +55,7 @@ async fn nodes_know_each_other_by_name() {
 }
 
 #[tokio::test]
-async fn another_node_and_another_authority_are_refused() {
+async fn a_certificate_with_the_wrong_node_id_or_from_another_ca_is_refused() {
     let authority = found("nodes").unwrap();
     let one = node(&authority, 1, true);
     let three = node(&authority, 3, true);
@@ -68,7 +68,7 @@ async fn another_node_and_another_authority_are_refused() {
 }
 
 #[tokio::test]
-async fn a_connection_lasts_for_as_long_as_its_authority_is_trusted() {
+async fn a_connection_survives_ca_rotation_until_its_ca_is_no_longer_trusted() {
     let (old, new) = (found("old").unwrap(), found("new").unwrap());
     let (one, two) = (node(&old, 1, true), node(&old, 2, true));
     let (dialled, accepted) = meet(&one, &two).await;
@@ -97,7 +97,7 @@ async fn a_connection_lasts_for_as_long_as_its_authority_is_trusted() {
 }
 
 #[tokio::test]
-async fn a_connection_without_tls_proves_nothing() {
+async fn a_connection_without_tls_is_authorized_only_if_certificates_are_not_required() {
     let authority = found("nodes").unwrap();
     for (is_required, expected) in [(true, Proof::Missing), (false, Proof::Unneeded)] {
         let (mut dialled, accepted) = sockets().await;
@@ -157,7 +157,7 @@ async fn a_connection_ends_when_its_node_is_removed() {
 }
 
 #[tokio::test]
-async fn nodes_need_a_common_version_and_suite() {
+async fn nodes_connect_only_with_a_common_tls_version_and_cipher_suite() {
     use TlsVersion::{V1_2, V1_3};
     const AES: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
     const CHACHA: &str = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256";

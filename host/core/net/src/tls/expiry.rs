@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_chain_and_every_client_ca_are_watched() {
+    fn expiry_warnings_cover_the_whole_chain_and_every_client_ca() {
         let folder = tempfile::tempdir().unwrap();
         let files = write(folder.path(), [300, 3, 400, 5]);
         let certificate = open(&files, Some(folder.path().join("ca.crt"))).unwrap();
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_files_for_joins_are_watched_until_usable_ones_replace_them() {
+    fn expiry_warnings_for_join_certificates_persist_until_a_successful_reload() {
         let folder = tempfile::tempdir().unwrap();
         let files = write(folder.path(), [3, 300, 5, 400]);
         let proof = JoinProof::Certificate {

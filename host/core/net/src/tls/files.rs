@@ -164,7 +164,7 @@ mod tests {
     use crate::authority::found;
 
     #[test]
-    fn every_authority_counts_and_the_newest_list_wherever_it_stands() {
+    fn a_ca_file_yields_all_cas_and_the_newest_crl_regardless_of_order() {
         let [first, second] = ["a", "b"].map(|name| found(name).unwrap());
         let key = KeyPair::from_pem(&first.key).unwrap();
         let issuer = Issuer::from_ca_cert_pem(&first.certificate, key).unwrap();

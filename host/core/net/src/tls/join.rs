@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_same_secret_is_accepted_and_it_does_not_prove_a_membership() {
+    async fn a_join_needs_the_matching_secret_and_does_not_authenticate_as_a_member() {
         let saved_on_windows = format!("\u{feff}{SECRET}\r\n");
         let proof = meet(SECRET, Some(&saved_on_windows)).await.unwrap();
         assert_eq!(proof, Proof::Joiner);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_certificate_needs_an_allowed_name() {
+    async fn a_join_certificate_is_accepted_only_with_an_allowed_common_name_or_host() {
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             let path = folder.path().join(name);

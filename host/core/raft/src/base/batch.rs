@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn requests_that_are_ready_join_the_batch() {
+    async fn ready_requests_are_batched_up_to_the_size_limit() {
         let (sender, mut queue) = mpsc::channel(10);
         for number in 0..5 {
             let sender = sender.clone();

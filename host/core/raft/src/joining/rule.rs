@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_between_two_rounds_needs_another_round() {
+    fn a_peer_restart_between_two_rounds_delays_the_bootstrap_by_another_round() {
         let mut a = rule("a", "ab", 1);
         let round = |process| [empty("a", "ab", 1), empty("b", "ab", process)];
         assert_eq!(a.decide(&round(2)), Step::Confirm);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_in_the_configuration_found_nothing_and_are_named() {
+    fn a_misconfiguration_prevents_the_bootstrap_and_reports_the_cause() {
         let member = |id| Ok(Report::Member(ClusterId([id; 16])));
         let own = || empty("a", "ab", 1);
         for (round, cause) in [

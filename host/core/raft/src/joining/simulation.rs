@@ -200,7 +200,7 @@ fn simulate(seed: u64, bug: Option<Bug>) -> Result<usize, String> {
 }
 
 #[test]
-fn no_order_of_faults_gives_two_clusters() {
+fn no_sequence_of_faults_bootstraps_two_clusters() {
     let run = |seed| simulate(seed, None).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     let foundings: usize = (0..SEEDS).map(run).sum();
     // A run founds another cluster after all disks were wiped, which is when mistakes are most likely.
@@ -208,7 +208,7 @@ fn no_order_of_faults_gives_two_clusters() {
 }
 
 #[test]
-fn each_deliberate_bug_of_the_founding_rule_is_found() {
+fn the_simulation_detects_each_bug_injected_into_the_bootstrap_rule() {
     for bug in [
         Bug::OneRound,
         Bug::EmptyWhileJoining,

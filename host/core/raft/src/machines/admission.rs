@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_waits_for_what_it_can_fill() {
+    fn a_command_waits_only_for_the_resources_that_its_kind_and_size_can_exhaust() {
         use Queueing::*;
         use Wait::*;
         const ALL: &[Wait] = &[MeasuredDisks, StateRoom, LogRoom, FlushRoom(OrRefuse)];
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_command_that_can_grow_the_state_is_refused_after_its_waits() {
+    fn a_quota_alarm_or_low_disk_refuses_only_commands_that_can_grow_the_state() {
         for (bytes, words, expected) in [
             (1, "kv", "Admit"),
             (1, "kv small renewal alarm full short", "Admit"),

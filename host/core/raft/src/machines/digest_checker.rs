@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn the_majority_is_right_whichever_node_leads() {
+    fn the_majority_digest_wins_regardless_of_which_node_leads() {
         assert_eq!(verdict(&[(2, A), (3, A)], 3, 1), Verdict::Confirmed);
         assert_eq!(verdict(&[(2, A), (3, B)], 3, 3), Verdict::Confirmed);
         for leader in [1, 2, 3] {
@@ -374,13 +374,13 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_do_not_answer_do_not_count() {
+    fn unresponsive_nodes_neither_confirm_nor_contradict_a_digest() {
         assert_eq!(verdict(&[], 3, 2), Verdict::Unopposed);
         assert_eq!(verdict(&[(2, B)], 3, 2), Verdict::Undecided);
     }
 
     #[test]
-    fn without_a_majority_the_leader_is_right() {
+    fn without_a_majority_the_digest_of_the_leader_wins() {
         let differ = [(2, B), (3, C)];
         assert_eq!(verdict(&differ, 3, 2), Verdict::Differs(vec![2]));
         assert_eq!(verdict(&differ, 3, 1), Verdict::Leads);
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_the_leader_is_right() {
+    fn in_a_two_node_cluster_the_digest_of_the_leader_wins() {
         assert_eq!(verdict(&[(2, B)], 2, 2), Verdict::Differs(vec![2]));
         assert_eq!(verdict(&[(2, B)], 2, 1), Verdict::Leads);
     }

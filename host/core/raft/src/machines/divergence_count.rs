@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn repairs_are_delayed_longer_each_time_and_end() {
+    fn repeated_divergence_backs_off_repairs_and_finally_blames_the_module() {
         let (mut differences, now) = (DivergenceCount::default(), Instant::now());
         for (nth, delay) in DELAYS.into_iter().enumerate() {
             assert_eq!(differences.blamed(), None);

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn slices_grow_to_a_limit_with_cheap_commands_and_shrink_at_once_with_costly_ones() {
+    async fn batch_slices_grow_to_a_limit_for_cheap_commands_and_shrink_at_once_for_costly_ones() {
         let slices = Slices::default();
         let mut counts = Vec::new();
         for fuel in [[1_000; 7].as_slice(), &[5_000_000, u64::MAX, 0]].concat() {
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_caller_with_many_batches_does_not_delay_the_batch_of_another_by_all_of_them() {
+    async fn a_caller_with_many_queued_batches_does_not_starve_another_caller() {
         let (slices, order) = (Slices::default(), RefCell::new(String::new()));
         let send = async |caller: char| {
             let _room = slices.enter(&Some(caller.into()), 1_000).await;

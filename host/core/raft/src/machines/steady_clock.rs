@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_counts_the_time_for_which_it_followed() {
+    fn a_new_leader_advances_the_clock_by_its_time_as_follower_up_to_a_limit() {
         let ms = Duration::from_millis;
         assert_eq!(continued(5_000, ms(300)), ms(5_300));
         // Both nodes were suspended.

@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_module_that_always_wants_to_run_gets_one_burst() {
+    fn a_module_with_an_always_due_timer_gets_one_bounded_burst_of_ticks() {
         let (mut burst, mut view) = (Burst::default(), View::default());
         view.steady_ms = 1_000;
         for (wake_ms, at_once) in [(1_000, MAX_BURST), (0, 0), (1_001, 0), (0, MAX_BURST)] {
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_lasts_while_the_map_shrinks_and_rests_after_slow_ticks() {
+    fn a_tick_burst_continues_while_the_map_shrinks_and_pauses_after_slow_ticks() {
         let (mut burst, mut view) = (Burst::default(), View::default());
         view.usage.wake_ms = Some(0);
         let mut pause = |pairs, elapsed| {
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn far_timers_need_few_ticks() {
+    fn the_tick_interval_grows_with_the_time_until_the_next_timer() {
         for (left_ms, silence) in [
             (0, 500),
             (10_000, 500),

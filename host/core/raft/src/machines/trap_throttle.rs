@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_could_wait_for_is_forgotten() {
+    fn trap_delay_beyond_the_wait_limit_does_not_accumulate() {
         let throttle = TrapThrottle::new();
         let (now, limit) = (Instant::now(), MAX_DELAY / 2);
         for _ in 0..100 {

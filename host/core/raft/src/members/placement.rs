@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_replaces_its_former_self_or_waits() {
+    fn a_joining_node_replaces_a_silent_member_of_the_same_name_or_address_or_reports_a_conflict() {
         use Placement::{AddressInUse, NameInUse, Replace, Unlisted};
         for (name, list, members, placement) in [
             ("c", "abc", "a b c?@", Replace(vec![3])),

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_votes_once_its_map_is_flushed_up_to_the_target() {
+    fn a_learner_is_promoted_once_caught_up_and_flushed_to_the_target() {
         let mut promotion = promotion();
         let mut obstacle = |applied, map| promotion.obstacle(&learner(applied, map));
         assert!(
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_without_room_or_without_a_state_does_not_vote() {
+    fn a_learner_that_is_low_on_disk_loading_or_quarantined_is_not_promoted() {
         let obstacle = |change: fn(&mut NodeStatus)| {
             let mut status = learner(10, MapStatus::default());
             change(&mut status);

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_count_when_the_other_voters_are_no_majority() {
+    fn a_node_counts_as_removed_when_the_voters_that_do_not_refuse_the_node_are_no_majority() {
         for (voters, enough) in [(1, 1), (2, 1), (3, 2), (4, 2), (5, 3), (7, 4)] {
             let refused = vec![Some(true); enough];
             assert_eq!(judge(&refused, voters), Some(true), "{enough} of {voters}");
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn one_wrong_peer_or_silence_changes_nothing() {
+    fn a_single_refusal_or_unresponsive_peers_do_not_mark_a_node_as_removed() {
         assert_eq!(judge(&[Some(true), Some(false)], 3), Some(false));
         assert_eq!(judge(&[Some(true), None], 3), None);
         assert_eq!(judge(&[None, None], 3), None);

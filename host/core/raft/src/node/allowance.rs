@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_transfer_slows_writers_down_but_not_for_good() {
+    async fn a_snapshot_transfer_throttles_writers_only_temporarily() {
         for (writers, bytes) in [(1, 100 << 10), (4, 100 << 10), (16, 16 << 10)] {
             assert!((300..448).contains(&growth_mib(writers, bytes, 120).await));
         }
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_larger_than_the_room_is_the_last_one() {
+    fn a_command_may_overdraw_the_allowance_and_later_commands_are_refused_until_a_refill() {
         let room = Allowance::default();
         room.set(10);
         let taken = [9, 99, 1].map(|bytes| room.try_take(bytes));

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_has_no_room_that_the_leaders_rollback_state_has_taken() {
+    fn the_free_space_of_a_follower_is_reduced_by_rollback_data_still_to_be_replicated() {
         let room = |follower, leader| disk(50, follower).caught_up_with(disk(7, leader)).room;
         assert_eq!(room(Some(10), Some(30)), 30);
         assert_eq!(room(None, Some(60)), -10);

@@ -412,7 +412,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn snapshots_are_requested_until_both_follow_the_last_command() {
+    fn snapshots_are_requested_until_both_kept_snapshots_cover_the_last_command() {
         let (mut shrinking, start) = (Shrinking::default(), Instant::now());
         let mut needs = |commands, older, intervals: u32| {
             let now = start + SNAPSHOT_INTERVAL * intervals;

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn renewals_and_queued_deletes_take_turns() {
+    async fn lease_renewals_and_queued_deletes_are_admitted_alternately() {
         let (room, free) = (FlushRoom::default(), Cell::new(0_u32));
         let order = RefCell::new(String::new());
         let has_room = || ready(free.replace(free.get().saturating_sub(1)) > 0);

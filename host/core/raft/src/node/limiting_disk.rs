@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_voter_is_expected_back_for_a_while() {
+    fn an_unresponsive_voter_is_expected_to_return_only_during_the_grace_period() {
         let (mut silences, start) = (Silences::default(), Instant::now());
         assert_eq!(silences.expected(&[2], start), 1);
         assert_eq!(silences.expected(&[2, 3], start + GRACE / 2), 2);

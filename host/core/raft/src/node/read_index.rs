@@ -327,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_vote_for_the_same_leader_and_term_counts() {
+    fn a_follower_confirms_a_read_only_with_a_vote_for_the_same_leader_and_term() {
         let own = Vote::new_committed(5, 1);
         for (term, leader, counted) in [(5, 1, Some(2)), (4, 1, None), (6, 1, None), (5, 3, None)] {
             let vote = Vote::new_committed(term, leader);
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_supporter_replaces_one_voter_if_it_is_another_voter() {
+    fn a_confirmation_counts_towards_the_read_quorum_only_if_from_another_voter() {
         let missing = |count: NodeId, own: NodeId, supporter: Option<NodeId>| {
             missing_for_majority(&(1..=count).collect(), own, supporter, |id| id)
         };

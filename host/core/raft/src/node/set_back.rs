@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_contradict_if_their_terms_are_out_of_order() {
+    fn log_ids_conflict_if_their_term_order_contradicts_their_index_order() {
         let committed = LogId::new_term_index(2, 70);
         for (term, index, expected) in [
             (1, 69, false),

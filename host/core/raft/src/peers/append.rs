@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn keys_close_a_connection_without_tls_before_they_are_sent() {
+    async fn an_entry_with_ca_keys_fails_a_connection_without_tls_and_is_not_sent() {
         let (leader, mut follower) = connected().await;
         let next = Some(rkv_auth::AuthorityPair::default());
         let rotate = rkv_auth::Kind::Rotate(rkv_auth::Rotation { after: 0, next });
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_conflict_at_an_acknowledged_entry_shows_a_follower_that_was_set_back() {
+    async fn only_a_conflict_at_an_acknowledged_entry_marks_a_follower_as_having_lost_data() {
         for (prev, is_set_back) in [(11, false), (10, true)] {
             let (leader, mut follower) = connected().await;
             let input = futures::stream::iter([request(8, 10), request(prev, 12)]);

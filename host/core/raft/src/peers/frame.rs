@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_are_encoded_in_the_memory_of_the_write_buffer() {
+    async fn encoding_a_message_reuses_the_write_buffer_without_reallocating() {
         let (mut left, mut right) = connections().await;
         let part = |bytes: usize| SnapshotPart {
             bytes: vec![7; bytes].into(),
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn the_read_buffer_is_large_only_if_much_arrives_at_once() {
+    fn the_read_buffer_grows_only_when_much_data_arrives_at_once() {
         let (reads, _) = read_frames(usize::MAX);
         assert!(reads <= 5, "{reads} reads");
         let (_, room) = read_frames(1 << 10);

@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn half_a_hello_or_another_protocol_is_an_error_not_a_refusal() {
+    async fn a_partial_hello_or_a_foreign_protocol_gives_an_io_error() {
         for (sent, kind) in [
             ("\0\0\0\x3crk", io::ErrorKind::TimedOut),
             ("\0\0\0\x0eGET / HTTP/1.1", io::ErrorKind::InvalidData),

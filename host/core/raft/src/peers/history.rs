@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn purged_changes_survive_a_restart_and_the_others_follow_the_log() {
+    async fn term_changes_of_purged_entries_are_persisted_and_later_changes_track_the_log() {
         let folder = tempfile::tempdir().unwrap();
         let database = Database::open(folder.path().join("node.redb")).unwrap();
         let history = History::open(database.clone()).unwrap();

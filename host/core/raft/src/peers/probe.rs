@@ -252,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_request_counts_until_a_later_full_probe_succeeds() {
+    fn a_failed_request_keeps_a_peer_suspect_until_a_later_full_probe_succeeds() {
         let probes = Probes::default();
         probes.suspect();
         let state = &mut *probes.0.lock();

@@ -48,7 +48,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn a_deadline_follows_the_second_slow_sample() {
+    fn a_deadline_ignores_one_slow_round_trip_and_grows_after_the_second() {
         let trips = RoundTrips::default();
         assert_eq!(trips.deadline(2, 20 * MS), 20 * MS);
         for (sample, deadline) in [(1, 22), (900, 22), (150, 320), (1, 22)] {

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transfer_that_never_ends_does_not_stop_commands_for_good() {
+    fn a_stuck_transfer_stops_retaining_the_log_after_a_timeout_when_space_is_low() {
         let mut transfers = Transfers {
             running: 1,
             ..Transfers::default()

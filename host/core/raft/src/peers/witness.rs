@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_vote_and_a_lost_entry_are_both_noticed() {
+    fn a_peer_that_reports_an_older_vote_or_a_shorter_log_than_before_is_detected() {
         let witness = Witness::new(2);
         witness.note_durable(durable(3, 10));
         witness.note_durable(durable(2, 39));

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_node_has_a_limit_of_its_own() {
+    fn each_peer_has_its_own_connection_limit() {
         let peers = Peers::default();
         // The second round needs the slots that the first has given back.
         for _ in 0..2 {

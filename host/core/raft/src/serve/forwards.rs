@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_command_beyond_the_limit_is_refused() {
+    async fn a_forwarded_command_beyond_the_concurrency_limit_is_refused_as_overloaded() {
         let answers = exchange(&["stuck"; MAX_RUNNING + 1], 1).await;
         let refusal = ProposeError::Overloaded { limit: MAX_RUNNING };
         assert_eq!(answers, [(MAX_RUNNING as u64, Err(refusal))]);

@@ -136,7 +136,7 @@ impl Store {
 }
 
 #[test]
-fn a_quota_that_starts_under_writers_is_exact() {
+fn a_quota_rule_added_during_writes_counts_the_keys_exactly() {
     with_store(|mut store| {
         let (mut rng, mut keys) = (fastrand::Rng::with_seed(7), BTreeSet::new());
         for number in (0..8_000).step_by(2) {
@@ -177,7 +177,7 @@ fn a_quota_that_starts_under_writers_is_exact() {
 }
 
 #[test]
-fn a_refusal_undoes_the_command_and_the_pairs_of_all_rules() {
+fn a_refusal_rolls_back_the_command_and_the_state_of_all_rules() {
     with_store(|mut store| {
         let rules = vec![
             rule("quota", "", &[("keys", "2")]),
@@ -245,7 +245,7 @@ fn a_rule_that_keeps_looping_takes_a_bounded_share_of_the_fuel() {
 }
 
 #[test]
-fn a_rule_that_traps_at_an_expiry_does_not_prevent_it_and_counts_again() {
+fn a_rule_that_traps_on_a_key_expiry_does_not_block_the_expiry_and_recounts_its_keys() {
     with_store(|mut store| {
         store
             .state
@@ -269,7 +269,7 @@ fn a_rule_that_traps_at_an_expiry_does_not_prevent_it_and_counts_again() {
 }
 
 #[test]
-fn a_rule_that_only_warns_counts_what_it_lets_pass() {
+fn a_warn_only_rule_allows_violations_and_counts_them() {
     with_store(|mut store| {
         let quota = rule("quota", "", &[("keys", "1")]);
         store
@@ -289,7 +289,7 @@ fn a_rule_that_only_warns_counts_what_it_lets_pass() {
 }
 
 #[test]
-fn the_pairs_of_a_removed_rule_are_deleted() {
+fn the_stored_state_of_a_removed_rule_is_deleted() {
     with_store(|mut store| {
         store.put("a/1", "fill").unwrap();
         let before = store.state.map().stats().live;
@@ -306,7 +306,7 @@ fn the_pairs_of_a_removed_rule_are_deleted() {
 }
 
 #[test]
-fn the_outgoing_version_judges_until_its_successor_has_read_all_keys() {
+fn the_old_rule_version_is_enforced_until_the_new_version_has_scanned_all_keys() {
     with_store(|mut store| {
         (0..2_000).for_each(|number| store.put(&number.to_string(), "").unwrap());
         let old = rule("quota", "", &[("keys", "2000")]);

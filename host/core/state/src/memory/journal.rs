@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runs_are_read_back_as_they_were_applied() {
+    fn journaled_command_batches_are_replayed_unchanged() {
         let folder = tempfile::tempdir().unwrap();
         let command = |index: u64| Command {
             context: Context {

@@ -25,7 +25,7 @@ fn apply(state: &mut Memory, commands: &[&str]) -> Vec<Response> {
 const NINE_MEGABYTES: &str = r#"{"add":{"rows":900,"bytes":10000}}"#;
 
 #[test]
-fn a_run_ends_at_a_trap_which_is_undone() {
+fn a_trap_ends_the_batch_and_the_trapping_command_is_undone() {
     with_rows(|_, mut state| {
         let responses = apply(&mut state, &[r#""note""#, r#""panic""#, r#""note""#]);
         assert!(responses[0].is_ok());
@@ -42,7 +42,7 @@ fn a_run_ends_at_a_trap_which_is_undone() {
 }
 
 #[test]
-fn a_full_state_is_saved_without_growing_beyond_its_limit() {
+fn a_state_near_its_memory_limit_is_saved_without_exceeding_the_limit() {
     with_rows(|setup, mut state| {
         assert!(apply(&mut state, &[NINE_MEGABYTES])[0].is_ok());
         assert_eq!(
@@ -58,7 +58,7 @@ fn a_full_state_is_saved_without_growing_beyond_its_limit() {
 }
 
 #[test]
-fn a_frozen_state_outlasts_a_trap() {
+fn a_snapshot_in_progress_is_unaffected_by_later_commands_and_a_trap() {
     with_rows(|setup, mut state| {
         apply(&mut state, &[r#"{"add":{"rows":200,"bytes":10000}}"#]);
         let (before, mut frozen) = (summary(&mut state), state.freeze().unwrap());

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_exception_counts_for_the_activation_that_threw_it() {
+    fn exceptions_are_counted_per_activation_and_in_the_totals() {
         let calls = Calls::default();
         let refuse = |function: &str, code: u32| {
             let message = String::new();

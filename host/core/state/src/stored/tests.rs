@@ -81,7 +81,7 @@ fn a_command_that_fails_in_any_way_is_undone() {
 }
 
 #[test]
-fn the_rules_of_each_command_decide_whether_it_is_stopped_before_its_end() {
+fn a_command_over_its_quota_is_stopped_early_only_in_newer_log_versions() {
     with_rows(|_, mut state| {
         // The command writes until it runs out of fuel, which happens after 100 MB.
         let fill = [command(1, r#"{"add":{"rows":1000,"bytes":1000000}}"#)];
@@ -120,7 +120,7 @@ fn a_query_cannot_write_and_its_trap_does_not_touch_the_instance_for_commands() 
 }
 
 #[test]
-fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_flush_point() {
+fn results_and_fuel_do_not_depend_on_batching_or_on_restarts_at_flush_points() {
     with_rows(|setup, mut state| {
         // Each trap is charged the full fuel limit, so a flush point is due after three traps.
         let text = |number| {
@@ -156,7 +156,7 @@ fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_flus
 }
 
 #[test]
-fn new_rules_make_a_flush_point_due_only_after_a_command_and_also_after_a_start() {
+fn the_flush_point_threshold_of_a_new_log_version_applies_from_its_first_command() {
     with_rows(|_, mut state| {
         let panic = [command(1, r#""panic""#)];
         for _ in 0..19 {
@@ -177,7 +177,7 @@ fn new_rules_make_a_flush_point_due_only_after_a_command_and_also_after_a_start(
 }
 
 #[test]
-fn a_timer_gets_three_attempts_and_then_the_clock_stands_still_until_an_activation() {
+fn a_timer_that_traps_three_times_pauses_the_clock_until_the_next_activation() {
     with_rows(|setup, mut state| {
         apply(&mut state, 1, r#"{"bad_timer":{"in_ms":10,"traps":2}}"#);
         apply(&mut state, 2, r#"{"bad_timer":{"in_ms":20,"traps":3}}"#);
@@ -197,7 +197,7 @@ fn a_timer_gets_three_attempts_and_then_the_clock_stands_still_until_an_activati
 }
 
 #[test]
-fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_earlier_pairs() {
+fn a_refused_module_switch_changes_nothing_and_a_rollback_restores_the_earlier_pairs() {
     with_rows(|setup, mut state| {
         let switch = |state: &mut Stored, index, back_to| {
             let how = Switch {
@@ -234,7 +234,7 @@ fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_earlier_pair
 }
 
 #[test]
-fn a_state_moves_to_memory_and_back() {
+fn state_migrates_from_a_stored_machine_to_an_in_memory_machine_and_back() {
     let in_memory = setup("rkv-rows", LIMITS);
     with_rows(|setup, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":2000}}"#);
@@ -262,7 +262,7 @@ fn a_state_moves_to_memory_and_back() {
 }
 
 #[test]
-fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
+fn low_disk_space_limits_map_growth_allows_deletes_and_drops_the_rollback_state() {
     with_rows(|_, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":9,"bytes":900}}"#);
         let ordinary = RollbackState::new(2, false, MAX_ROLLBACK_BYTES);
@@ -292,7 +292,7 @@ fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
 }
 
 #[test]
-fn a_command_is_undone_if_a_full_disk_cannot_take_the_old_values_of_a_protected_state() {
+fn a_command_is_undone_if_its_protected_rollback_data_does_not_fit_on_the_disk() {
     with_rows(|_, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":100,"bytes":900}}"#);
         let protected = RollbackState::new(2, true, 0);

@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_crash_identifies_the_entry() {
+    fn a_second_crash_identifies_the_log_entry_that_causes_the_crashes() {
         let node = CrashingNode::new();
         // The first process dies at entry 6, which was not in its log when it started.
         {

@@ -7,7 +7,7 @@ fn database() -> (tempfile::TempDir, Database) {
 }
 
 #[test]
-fn the_identity_is_durable() {
+fn the_node_identity_survives_reopening_the_database() {
     let (temp, database) = database();
     assert_eq!(database.identity().unwrap(), None);
     database.create_identity(7, Origin::Join).unwrap();
@@ -20,7 +20,7 @@ fn the_identity_is_durable() {
 }
 
 #[test]
-fn a_new_password_is_kept_until_it_is_set() {
+fn a_pending_password_is_stored_until_cleared() {
     let (_temp, database) = database();
     assert_eq!(database.new_password().unwrap(), None);
     let user = NewUser::new("root".to_owned(), Some("hash".to_owned()));
@@ -67,7 +67,7 @@ fn the_cluster_id_cannot_change() {
 }
 
 #[test]
-fn a_renewed_cluster_forgets_its_term_changes() {
+fn renewing_the_cluster_id_clears_the_stored_term_changes() {
     let (_temp, database) = database();
     database.create_identity(1, Origin::Join).unwrap();
     database.adopt_cluster(ClusterId([1; 16])).unwrap();
@@ -79,7 +79,7 @@ fn a_renewed_cluster_forgets_its_term_changes() {
 }
 
 #[test]
-fn a_database_of_an_earlier_format_stays_as_it_is_until_it_is_marked() {
+fn an_old_format_database_is_upgraded_only_when_marked_current() {
     let (temp, database) = database();
     assert!(database.is_current().unwrap());
     let as_format_1 = database.change_meta("commit", |meta| {
@@ -125,7 +125,7 @@ fn a_file_that_is_not_a_database_is_refused() {
 
 /// redb would create a new database in it, and the node would forget its votes.
 #[test]
-fn an_empty_file_is_not_taken_for_a_new_database() {
+fn an_empty_database_file_is_reported_as_damaged_and_not_reinitialized() {
     let temp = tempfile::tempdir().unwrap();
     let path = temp.path().join("node.redb");
     std::fs::write(&path, []).unwrap();

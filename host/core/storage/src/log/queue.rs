@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_fails_queued_and_later_operations() {
+    fn a_write_failure_fails_all_queued_and_later_operations() {
         let queue = Queue::new(u64::MAX);
         let (flushed, mut done) = TypeConfig::oneshot();
         let queued = Op::Truncate {

@@ -175,7 +175,7 @@ async fn queued_appends_share_one_commit() {
 }
 
 #[tokio::test]
-async fn a_committed_id_causes_no_commit_and_is_saved_at_the_end() {
+async fn saving_the_committed_id_causes_no_disk_write_until_the_log_is_closed() {
     let backend = disk();
     let mut log = open(&backend);
     log.blocking_append(entries(1, 0..2)).await.unwrap();
@@ -260,7 +260,7 @@ async fn an_append_waits_while_the_queue_is_full() {
 }
 
 #[tokio::test]
-async fn a_gap_or_a_truncation_of_purged_entries_is_refused() {
+async fn a_non_contiguous_append_or_a_truncation_of_purged_entries_is_refused() {
     let mut log = open(&disk());
     log.blocking_append(entries(1, 0..5)).await.unwrap();
     assert!(try_append(&mut log, 6).await.is_err());
@@ -272,7 +272,7 @@ async fn a_gap_or_a_truncation_of_purged_entries_is_refused() {
 
 /// Some entries are only on disk, the later ones also in memory.
 #[tokio::test]
-async fn reads_cross_from_disk_to_memory_and_are_bounded() {
+async fn reads_span_entries_on_disk_and_in_memory_and_respect_the_size_limit() {
     let limits = LogLimits {
         read_bytes: 3 * WEIGHT,
         ..with_tail(4 * WEIGHT)
@@ -317,7 +317,7 @@ async fn reads_cross_from_disk_to_memory_and_are_bounded() {
 }
 
 #[tokio::test]
-async fn the_size_after_an_entry_on_disk_follows_appends_and_truncations() {
+async fn the_byte_count_after_an_entry_on_disk_stays_correct_after_appends_and_truncations() {
     let mut log = open_with(&disk(), with_tail(0));
     for (term, range, expected) in [(1, 0..9, 5), (1, 9..12, 8), (2, 2..6, 2)] {
         let before = u64::checked_sub(range.start, 1).map(|index| id(1, index));
@@ -345,7 +345,7 @@ async fn a_read_starts_again_after_a_concurrent_truncation() {
 }
 
 #[tokio::test]
-async fn an_entry_larger_than_a_read_is_read_alone() {
+async fn an_entry_larger_than_the_read_limit_is_returned_alone() {
     for tail_bytes in [0, u64::MAX] {
         let limits = LogLimits {
             read_bytes: WEIGHT / 2,
@@ -380,7 +380,7 @@ async fn a_damaged_entry_is_an_error() {
 
 /// Only the last frame can be incomplete after a crash.
 #[tokio::test]
-async fn damage_is_not_taken_for_the_end_of_the_log() {
+async fn a_damaged_frame_before_the_last_is_an_error_and_not_the_end_of_the_log() {
     for damaged in 0..5 {
         let backend = closed_log(6).await;
         let at = backend.find(&[b'x'; PAYLOAD]);
@@ -402,7 +402,7 @@ async fn an_extent_with_a_damaged_header_is_an_error() {
 }
 
 #[tokio::test]
-async fn openraft_applies_memberships_as_they_are() {
+async fn the_entry_stream_returns_membership_entries_with_their_payload() {
     let members = std::collections::BTreeMap::from([(1, rkv_types::NodeInfo::default())]);
     let change = Entry::new_membership(id(1, 0), members.into());
     let mut log = open(&disk());

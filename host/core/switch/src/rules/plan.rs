@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn each_change_has_a_way_back_and_a_repetition_changes_nothing() {
+    fn rule_changes_can_be_rolled_back_and_are_idempotent() {
         let mut rule = None;
         for (switch, module) in [
             (put("a/", 1), Some(1)),
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_team_changes_only_the_rules_that_were_added_with_its_right() {
+    fn a_team_can_change_only_the_rules_created_in_its_own_scope() {
         let (mut of_platform, mut of_team) = (None, None);
         ask(&mut of_platform, "", put("a/", 1)).unwrap();
         for switch in [put("a/", 2), RuleSwitch::Remove, RuleSwitch::RollBack] {
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn one_team_cannot_use_up_the_rules_of_the_cluster() {
+    fn the_rule_limit_of_one_team_does_not_block_other_teams() {
         let rule = |name: usize, scope: &str| Rule {
             name: name.to_string(),
             scope: scope.to_owned(),

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_differ_if_any_field_does() {
+    fn answers_are_unequal_if_any_field_differs() {
         let same = || accepted(b"1", &[("a", b"b")]);
         assert_eq!(same(), same());
         for other in [
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn long_answers_with_the_same_beginning_have_different_texts() {
+    fn long_answers_that_differ_only_at_the_end_are_displayed_differently() {
         let long = |last: u8| {
             let mut response = vec![b'x'; 1000];
             response.push(last);

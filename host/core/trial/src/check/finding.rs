@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn snapshots_are_shown_from_the_first_difference() {
+    fn a_snapshot_mismatch_is_shown_from_the_first_differing_byte() {
         assert_eq!(same_bytes("it", b"abc", b"abc"), Ok(()));
         let finding = same_bytes("it", b"abc", b"abd").unwrap_err();
         assert_eq!(finding.to_string(), "it differs from byte 2 on");

@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_history_never_goes_back() {
+    fn time_never_decreases_in_a_generated_history() {
         let entries = history(vec![vec![1]; 1000], &mut Rng::with_seed(1));
         assert_eq!(entries[0].context.index, 1);
         let mut still = 0;
@@ -266,14 +266,14 @@ mod tests {
     }
 
     #[test]
-    fn a_store_gets_mostly_valid_commands() {
+    fn commands_generated_for_the_key_value_store_are_mostly_valid() {
         let commands = commands_for(&description(&[PROTOCOL]), &[], 1000, &mut Rng::with_seed(1));
         let understood = commands.iter().filter(|command| is_valid(command)).count();
         assert!((700..950).contains(&understood), "{understood}");
     }
 
     #[test]
-    fn examples_are_repeated_and_varied() {
+    fn generated_commands_repeat_each_example_unchanged_part_of_the_time() {
         let examples = [b"first".to_vec(), b"second".to_vec()];
         let commands = commands_for(&description(&[]), &examples, 1000, &mut Rng::with_seed(1));
         for example in &examples {
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_command_can_be_damaged() {
+    fn mutating_an_empty_command_does_not_panic_and_gives_a_short_command() {
         let mut rng = Rng::with_seed(1);
         assert!((0..100).all(|_| damaged(b"", &mut rng).len() < 5));
     }

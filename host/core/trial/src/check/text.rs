@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_text_or_hexadecimal_digits() {
+    fn command_lines_are_parsed_as_text_or_as_hex() {
         let file = b"{\"open\":1}\r\n\nhex:00fF \nhex:\n  two words\n\xff";
         let commands: [&[u8]; 5] = [b"{\"open\":1}", b"\0\xff", b"", b"  two words", b"\xff"];
         assert_eq!(parse_lines(file), Ok(commands.map(<[u8]>::to_vec).to_vec()));
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_with_invalid_digits_is_named() {
+    fn invalid_hex_is_reported_with_its_line_number() {
         for line in ["hex:0", "hex:0g", "hex:0x00"] {
             let file = format!("add\n\n{line}\n");
             assert_eq!(parse_lines(file.as_bytes()), Err(BadLine(3)), "{line}");
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn short_commands_can_be_parsed_again() {
+    fn short_commands_round_trip_through_display_and_parsing() {
         for bytes in [&b"add 1"[..], b"", b"hex:00", b"\x00\xff", b"two\nlines"] {
             assert_eq!(
                 parse_lines(shown(bytes).as_bytes()),

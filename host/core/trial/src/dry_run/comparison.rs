@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_says_what_differs() {
+    fn a_difference_reports_its_index_its_kind_and_the_old_and_new_results() {
         let trap = || Reply::Trapped(TrapKind::OutOfFuel);
         let cases = [
             (response(b"1"), response(b"2"), Differing::Answer, "1", "2"),
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_compared_with_their_limits() {
+    fn events_differ_if_missing_or_split_differently_into_key_and_data() {
         let mut comparison = Comparison::default();
         let old = record(1, response(b""), &[("a", "bc")]);
         add_results(
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn long_answers_are_cut_and_still_compared_to_the_end() {
+    fn long_answers_are_compared_in_full_but_truncated_in_the_report() {
         let (old, new) = ("é".repeat(100_000) + "1", "é".repeat(100_000) + "2");
         let mut comparison = Comparison::default();
         for index in 0..20 {

@@ -49,7 +49,7 @@ impl Node {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_has_the_answer_and_the_fuel_of_the_node_even_if_the_instance_hides_state() {
+async fn a_replay_reproduces_the_response_and_fuel_even_with_hidden_instance_state() {
     let mut node = Node::start().await;
     node.activate(&guest("rkv-rows-stored")).await;
     let mut calls = Vec::new();
@@ -74,7 +74,8 @@ async fn a_replay_has_the_answer_and_the_fuel_of_the_node_even_if_the_instance_h
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failure_outlasts_later_writes_and_another_module_but_a_success_does_not() {
+async fn a_failed_call_stays_replayable_after_writes_and_a_migration_but_a_successful_call_does_not()
+ {
     let (mut node, stored) = (Node::start().await, guest("rkv-rows-stored"));
     node.activate(&stored).await;
     node.write_intervals(1).await;
@@ -119,7 +120,7 @@ async fn a_failure_outlasts_later_writes_and_another_module_but_a_success_does_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_and_queries_of_both_kinds_of_machine_are_grouped_and_replayed() {
+async fn failed_commands_and_queries_are_grouped_and_replayable_in_memory_and_stored_machines() {
     for name in ["rkv-rows", "rkv-rows-stored"] {
         let mut node = Node::start().await;
         node.activate(&guest(name)).await;
@@ -160,7 +161,7 @@ async fn commands_and_queries_of_both_kinds_of_machine_are_grouped_and_replayed(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_module_gets_the_state_of_the_call_and_a_dry_run_retries_the_failures() {
+async fn a_call_can_be_replayed_on_another_module_and_a_dry_run_retries_recent_failures() {
     let (mut node, memory) = (Node::start().await, guest("rkv-rows"));
     node.activate(&guest("rkv-rows-stored")).await;
     node.send(ADD).await;
@@ -194,7 +195,7 @@ async fn another_module_gets_the_state_of_the_call_and_a_dry_run_retries_the_fai
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn edits_of_raw_pairs_are_atomic_and_can_hold_the_machine() {
+async fn edits_of_raw_pairs_are_atomic_and_can_block_commands_until_the_last_edit() {
     use rkv_kv_api::Message;
 
     let (mut node, stored) = (Node::start().await, guest("rkv-rows-stored"));

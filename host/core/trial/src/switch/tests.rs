@@ -26,7 +26,7 @@ fn grounds(tried: &DryRun) -> Vec<Ground> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn recent_commands_show_a_generator_that_is_seeded_once() {
+async fn a_dry_run_detects_a_random_generator_that_is_seeded_only_once() {
     let mut node = Node::start().await;
     let module = node.activate(&guest("rkv-wasi")).await;
     node.send("inputs").await;
@@ -42,7 +42,7 @@ async fn recent_commands_show_a_generator_that_is_seeded_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recent_query_shows_memory_that_the_snapshot_lacks() {
+async fn a_dry_run_detects_state_missing_from_the_snapshot_by_replaying_a_recent_query() {
     let mut node = Node::start().await;
     let module = node.activate(&guest("rkv-faulty")).await;
     node.send("add").await;
@@ -58,7 +58,7 @@ async fn a_recent_query_shows_memory_that_the_snapshot_lacks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_function_that_always_throws_stops_unless_it_throws_in_the_active_version() {
+async fn an_always_throwing_function_blocks_a_switch_unless_the_active_version_throws_too() {
     let mut node = Node::start().await;
     let (sound, throwing) = (node.upload(&guest("ledger-ts")).await, guest("notes-ts"));
     assert_eq!(grounds(&node.tried(&sound, checking(&[])).await), []);
@@ -72,7 +72,7 @@ async fn a_function_that_always_throws_stops_unless_it_throws_in_the_active_vers
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_module_that_traps_in_all_examples_stops_a_reset() {
+async fn a_module_that_traps_on_all_examples_blocks_a_switch_to_an_empty_state() {
     let mut node = Node::start().await;
     node.activate(&guest("rkv-wasi")).await;
     let module = node.upload(&guest("rkv-faulty")).await;
@@ -94,7 +94,7 @@ async fn a_module_that_traps_in_all_examples_stops_a_reset() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fuel_limit_at_which_every_put_fails_stops_the_store() {
+async fn a_fuel_limit_too_low_for_any_put_blocks_the_switch() {
     let mut node = Node::start().await;
     let mut store = node.activate(rkv_bundled::KV).await;
     let unchecked = || Options {
@@ -117,7 +117,7 @@ async fn a_fuel_limit_at_which_every_put_fails_stops_the_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_try_without_time_or_memory_fails() {
+async fn a_dry_run_fails_when_past_its_deadline_or_out_of_memory() {
     let mut node = Node::start().await;
     let module = node.upload(&guest("rkv-faulty")).await;
     let late = Options {

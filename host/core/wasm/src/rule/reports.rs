@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_wanted_below_any_prefix_also_a_nested_one() {
+    fn a_key_is_reported_if_any_prefix_matches_including_nested_prefixes() {
         let prefixes = [("a/", false), ("a/b/", true), ("a/c", false), ("z", true)];
         let mut reports = Reports::below(
             prefixes

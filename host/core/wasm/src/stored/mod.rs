@@ -404,7 +404,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_interface_is_the_one_in_the_wit_package() {
+    fn the_stored_interface_constant_matches_the_wit_package_name() {
         let wit = include_str!("../../../../../wit/stored/stored.wit");
         assert!(wit.contains(&format!("package {STORED_INTERFACE};")));
     }

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn each_cluster_machine_purpose_index_source_and_request_has_its_own_bytes() {
+    fn random_bytes_differ_by_cluster_machine_purpose_index_source_and_request() {
         let mut seen = BTreeSet::new();
         for (cluster, since) in [(1, 0), (2, 0), (1, 5)] {
             let secret = machine_secret(&Secret([cluster; 32]), since);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_another_size_and_earlier_calls_shift_nothing() {
+    fn random_bytes_do_not_depend_on_earlier_calls_or_requests_of_another_size() {
         let (secret, call) = (Secret([1; 32]), Some((Purpose::Command, 7)));
         let mut seeded = during(secret, Some((Purpose::Command, 6)));
         seeded.bytes((Source::Secure, 32), None);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_without_a_context_learns_nothing_of_the_secret() {
+    fn random_bytes_of_a_call_without_a_context_do_not_depend_on_the_secret() {
         let [one, other] =
             [1, 2].map(|byte| during(Secret([byte; 32]), None).bytes((Source::Secure, 8), None));
         assert_eq!(one, other);

@@ -90,7 +90,7 @@ fn a_new_import_in_a_point_release_is_accepted() {
 }
 
 #[test]
-fn the_interface_of_stored_machines_is_the_published_one() {
+fn the_stored_machine_interface_matches_its_published_wit_file() {
     let read = |path| {
         let mut resolve = Resolve::default();
         parse(&mut resolve, &present())?;

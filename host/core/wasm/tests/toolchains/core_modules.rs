@@ -49,7 +49,7 @@ fn interfaces(component: &[u8]) -> Vec<String> {
 
 /// The id of a module is the hash of these bytes.
 #[test]
-fn a_module_without_wasi_gets_nothing_but_the_standard_wrapping() {
+fn wrapping_a_module_without_wasi_gives_the_same_bytes_as_the_standard_encoder() {
     for module in [with_world(module("", STORED)), module("", "")] {
         let encoder = ComponentEncoder::default().validate(true).module(&module);
         assert_eq!(wrap(&module).unwrap(), encoder.unwrap().encode().unwrap());
@@ -67,7 +67,7 @@ fn a_module_for_wasip1_imports_wasi_0_2_with_or_without_a_recorded_world() {
 }
 
 #[test]
-fn a_refusal_names_the_cause_and_a_way_out() {
+fn an_unsupported_module_is_refused_with_the_cause_and_a_remedy() {
     let browser = r#"(import "gojs" "runtime.wasmExit" (func (param i32)))"#;
     let program = format!(r#"{STORED} (func (export "_start"))"#);
     for (module, cause, way_out) in [

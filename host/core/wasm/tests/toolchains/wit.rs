@@ -12,7 +12,7 @@ fn path(name: &str) -> PathBuf {
 }
 
 #[test]
-fn each_world_resolves_from_its_folder_alone_and_after_the_folder_that_it_uses() {
+fn each_world_resolves_from_its_own_folder_with_or_without_preloaded_dependencies() {
     for (folders, world) in [
         (&["wit"][..], "fsm"),
         (&["wit/stored"], "stored"),
@@ -32,7 +32,7 @@ fn each_world_resolves_from_its_folder_alone_and_after_the_folder_that_it_uses()
 }
 
 #[test]
-fn the_binary_copy_of_the_package_fsm_is_current() {
+fn the_binary_copy_of_the_fsm_package_matches_its_wit_source() {
     let mut resolve = Resolve::default();
     let package = resolve.push_file(path("wit/fsm.wit")).expect("the package");
     let copy = path("wit/stored/deps/fsm.wasm");

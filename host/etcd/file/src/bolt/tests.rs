@@ -60,7 +60,7 @@ fn trees_of_any_size_are_read_back_and_have_no_branch_with_one_child() {
 }
 
 #[test]
-fn damage_is_refused_with_its_cause() {
+fn a_corrupted_bolt_file_is_refused_with_the_cause() {
     let good = written(&numbered(200, || 50));
     let (root, _) = branches(&good)[0];
     let (child, leaf) = (root + HEAD_BYTES + 8, 2 * PAGE);

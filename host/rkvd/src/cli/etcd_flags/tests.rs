@@ -61,7 +61,7 @@ fn assert_flags(translation: &Translation, expected: &str) {
 }
 
 #[test]
-fn published_configurations_keep_their_meaning() {
+fn published_etcd_configurations_translate_to_the_expected_rkvd_flags() {
     #[rustfmt::skip]
     let expected = [
         ("apisix.txt", "--server-addr=0.0.0.0:2379 --etcd-health"),
@@ -97,7 +97,7 @@ fn the_flags_of_kubeadm_give_tls_without_warnings() {
 }
 
 #[test]
-fn variables_count_unless_a_flag_or_kubernetes_sets_them() {
+fn environment_variables_apply_unless_overridden_by_a_flag_or_injected_by_kubernetes() {
     let words = "ETCD_NAME=a ETCD_ELECTION_TIMEOUT=3000 ETCD_HEARTBEAT_INTERVAL=x ETCD_TLS_SERVICE_HOST=10.0.0.9
         -name b --pre-vote --enable-v2=false --heartbeat-interval 50";
     let config = config(&translated(words).unwrap()).unwrap();
@@ -106,7 +106,7 @@ fn variables_count_unless_a_flag_or_kubernetes_sets_them() {
 }
 
 #[test]
-fn settings_become_flags_of_a_node() {
+fn etcd_settings_translate_to_the_expected_rkvd_flags() {
     #[rustfmt::skip]
     let cases = [
         ("--listen-peer-urls=http://0.0.0.0:7 --initial-advertise-peer-urls=http://0.0.0.0:7
@@ -135,7 +135,7 @@ fn settings_become_flags_of_a_node() {
 }
 
 #[test]
-fn a_setting_that_cannot_be_honoured_is_refused_by_name() {
+fn an_unsupported_setting_is_refused_with_its_name() {
     for words in [
         "--force-new-cluster",
         "--discovery-srv=example.com",
@@ -168,7 +168,7 @@ fn a_setting_that_cannot_be_honoured_is_refused_by_name() {
 }
 
 #[test]
-fn a_setting_with_another_effect_gets_a_warning() {
+fn a_setting_that_behaves_differently_than_in_etcd_gets_a_warning() {
     for words in [
         "ETCD_ENABLE_V2=true",
         "ETCD_LISTEN_CLIENT_URL=http://a:1",
@@ -191,7 +191,7 @@ fn a_setting_with_another_effect_gets_a_warning() {
 }
 
 #[test]
-fn each_flag_is_listed_once_and_answers_nonsense_with_its_valid_values() {
+fn each_flag_is_listed_once_and_an_invalid_value_reports_the_valid_values() {
     for name in table::names() {
         assert_eq!(
             table::names().filter(|other| *other == name).count(),
@@ -210,7 +210,7 @@ fn each_flag_is_listed_once_and_answers_nonsense_with_its_valid_values() {
 }
 
 #[test]
-fn the_file_replaces_flags_and_variables_but_drops_no_security() {
+fn a_config_file_overrides_flags_and_variables_but_ignored_security_settings_are_errors() {
     let words = "ETCD_DATA_DIR=/d --name=b --public-member-list";
     let translation = with_file("name: a", words).unwrap();
     assert_flags(&translation, "--data-dir=a.etcd --public-member-list");
@@ -221,7 +221,7 @@ fn the_file_replaces_flags_and_variables_but_drops_no_security() {
 }
 
 #[test]
-fn the_file_may_use_json_aliases_and_the_types_of_yaml() {
+fn a_config_file_may_be_json_or_yaml_with_aliases_and_typed_values() {
     let json =
         "{\n\t\"name\": \"a\",\n\t\"quota-backend-bytes\": 8.589934592e+09,\n\t\"cors\": null\n}";
     assert_flags(
@@ -245,7 +245,7 @@ peer-transport-security:
 }
 
 #[test]
-fn a_wrong_file_is_refused_with_its_line() {
+fn an_invalid_config_file_is_refused_with_the_line_or_the_cause() {
     let mut bomb = "a0: &a0 [xxxxxxxx]\n".to_owned();
     for level in 1..40 {
         bomb += &format!("a{level}: &a{level} [*a{0}, *a{0}]\n", level - 1);
@@ -272,7 +272,7 @@ fn a_wrong_file_is_refused_with_its_line() {
 }
 
 #[test]
-fn random_settings_mean_the_same_as_flags_as_variables_and_in_a_file() {
+fn random_settings_translate_identically_from_flags_variables_and_a_config_file() {
     const VALUES: &str = "true false 7 400 90s 1.5h x é , new revision debug TLS1.3 simple http://a:1 http://0.0.0.0:1 \
         https://a:2,http://localhost:2 default=http://a:1 =";
     let values: Vec<&str> = VALUES.split_whitespace().collect();
@@ -306,7 +306,7 @@ fn random_settings_mean_the_same_as_flags_as_variables_and_in_a_file() {
 }
 
 #[test]
-fn a_damaged_file_is_read_or_refused_at_one_of_its_lines() {
+fn a_corrupted_config_file_parses_or_fails_with_a_plausible_line_number() {
     const MARKS: &[u8] = b"[]{}:,&*!|>'\"#-? \t\n<a";
     let sample = fs::read(format!("{CONFIGS}/pigsty.yml")).unwrap();
     for seed in 0..300 {
@@ -327,7 +327,7 @@ fn a_damaged_file_is_read_or_refused_at_one_of_its_lines() {
 }
 
 #[test]
-fn a_default_of_etcd_gives_way_to_a_variable_of_rkv() {
+fn an_rkv_environment_variable_overrides_an_etcd_default() {
     let defaults = ["--keep-history=all", "--tls-clients=optional"];
     assert_flags(&translated("").unwrap(), &defaults.join(" "));
     let own = translated("RKV_KEEP_HISTORY=8h RKV_TLS_CLIENTS=certified").unwrap();
@@ -339,13 +339,13 @@ fn a_default_of_etcd_gives_way_to_a_variable_of_rkv() {
 }
 
 #[test]
-fn a_flag_of_plain_rkvd_gets_the_name_of_its_variable() {
+fn a_native_rkvd_flag_is_refused_with_a_hint_to_set_its_environment_variable() {
     let error = translated("--cluster-secret-file=s").unwrap_err();
     assert!(error.contains("set RKV_CLUSTER_SECRET_FILE"), "{error}");
 }
 
 #[test]
-fn a_key_for_peers_may_repeat_its_prefix() {
+fn a_key_in_peer_transport_security_is_accepted_with_a_peer_prefix() {
     let file = "peer-transport-security: {peer-client-cert-auth: true}";
     let warnings = with_file(file, "").unwrap().warnings;
     assert!(warnings[0].contains("http:// peer URL"), "{warnings:?}");

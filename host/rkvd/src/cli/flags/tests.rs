@@ -26,7 +26,7 @@ fn refused(flags: &str, cause: &str) -> String {
 }
 
 #[test]
-fn the_id_alone_is_enough() {
+fn the_id_flag_alone_gives_a_valid_config_with_defaults() {
     let config = config_of("").unwrap();
     assert_eq!(config.data_dir, PathBuf::from("rkv-data/1"));
     assert_eq!(config.server_addr, "127.0.0.1:10002");
@@ -34,7 +34,7 @@ fn the_id_alone_is_enough() {
 }
 
 #[test]
-fn contradictions_are_refused_with_both_numbers() {
+fn invalid_or_conflicting_flag_values_are_refused_with_the_reason() {
     assert!(refused("--heartbeat-ms 400", "400").contains("700"));
     assert!(refused("--max-body-bytes 5", "5").contains("1572864"));
     refused("--raft-addr localhost", "HOST:PORT");
@@ -43,7 +43,7 @@ fn contradictions_are_refused_with_both_numbers() {
 }
 
 #[test]
-fn a_certificate_needs_its_key() {
+fn tls_flags_set_the_client_mode_and_a_certificate_without_its_key_is_refused() {
     for (flags, expected) in [
         ("", None),
         (CERTIFICATE, Some(TlsClients::Required)),
@@ -66,7 +66,7 @@ fn a_certificate_needs_its_key() {
 }
 
 #[test]
-fn an_invitation_leads_to_a_cluster_with_certificates() {
+fn joining_with_an_invitation_enables_secure_mode_and_certificates() {
     let hash = "0f".repeat(32);
     let invited = config_of(&format!("--join node-1:7/{hash}/{hash}")).unwrap();
     assert!(invited.joins() && invited.secure && invited.has_certificate());
@@ -88,7 +88,7 @@ fn an_allowed_host_is_a_name_without_a_port() {
 }
 
 #[test]
-fn an_unreachable_address_is_not_advertised() {
+fn advertising_a_wildcard_address_or_port_zero_is_refused() {
     for (flag, advertise) in [
         ("--raft-addr", "--raft-advertise-addr"),
         ("--server-addr", "--server-advertise-addr"),
@@ -105,7 +105,7 @@ fn an_unreachable_address_is_not_advertised() {
 }
 
 #[test]
-fn the_advertised_address_can_be_one_without_tls() {
+fn the_advertised_address_is_plaintext_if_the_plaintext_listener_covers_that_address() {
     for (plain, expected) in [("one:8", true), ("0.0.0.0:8", true), ("127.0.0.1:8", false)] {
         let flags = format!("--server-advertise-addr one:8 --plain-server-addr {plain}");
         assert_eq!(config_of(&flags).unwrap().advertises_plain_addr(), expected);
@@ -113,7 +113,7 @@ fn the_advertised_address_can_be_one_without_tls() {
 }
 
 #[test]
-fn a_node_with_a_name_takes_its_addresses_from_the_list() {
+fn a_named_node_takes_its_addresses_from_the_initial_cluster_list() {
     let config = config_of(&format!("{NAMED} --server-addr 0.0.0.0:8")).unwrap();
     assert_eq!((config.id, &*config.raft_addr), (None, "two:7"));
     assert_eq!(config.data_dir, PathBuf::from("rkv-data/b"));
@@ -127,7 +127,7 @@ fn a_node_with_a_name_takes_its_addresses_from_the_list() {
 }
 
 #[test]
-fn flags_that_would_be_ignored_with_or_without_a_name_are_refused() {
+fn flags_that_conflict_with_the_name_flag_or_lack_a_required_flag_are_refused() {
     for (flags, cause) in [
         ("--id 1", "cannot be combined with --id"),
         ("--join one:8", "cannot be combined with --join"),
@@ -144,7 +144,7 @@ fn flags_that_would_be_ignored_with_or_without_a_name_are_refused() {
 }
 
 #[test]
-fn only_the_listed_suites_that_rkv_has_are_offered() {
+fn only_configured_cipher_suites_that_rkv_supports_are_offered() {
     let offered = |flags: &str| config_of(flags).unwrap().tls.protocols.suites_of_1_2();
     let two = "--tls-cipher-suites TLS_RSA_WITH_RC4_128_SHA,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305";
     assert_eq!(
@@ -157,7 +157,7 @@ fn only_the_listed_suites_that_rkv_has_are_offered() {
 }
 
 #[test]
-fn a_setting_of_tls_that_cannot_be_honoured_is_refused() {
+fn unsupported_or_conflicting_tls_settings_are_refused() {
     let rsa = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
     refused("--tls-cipher-suites AES128", rsa);
     refused("--tls-min-version TLS1.1", "TLS1.3");
@@ -178,7 +178,7 @@ fn a_setting_of_tls_that_cannot_be_honoured_is_refused() {
 }
 
 #[test]
-fn the_size_of_requests_moves_the_limits_that_have_no_flag_of_their_own() {
+fn max_request_bytes_sets_the_size_limits_that_are_not_set_explicitly() {
     // In KiB: the limits of a value, of a body and of a gRPC message.
     for (flags, expected) in [
         ("", [1_536, 8_192, 2_048]),

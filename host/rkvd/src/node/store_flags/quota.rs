@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_higher_or_a_changed_flag_changes_the_quota() {
+    fn the_quota_changes_only_if_the_flag_is_raised_on_one_node_or_lowered_on_all() {
         #[rustfmt::skip]
         let table = [
             // case, present, applied, wanted, is_from_all, expected

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_without_a_right_time_gets_the_next_known_one() {
+    fn an_entry_with_a_missing_or_implausible_time_gets_the_next_valid_time() {
         let entry = |wall_ms: Option<u64>| {
             let command = wall_ms.map(|wall_ms| {
                 Proposal::Command(Command {

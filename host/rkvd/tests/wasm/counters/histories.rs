@@ -55,7 +55,7 @@ fn seen(outcome: Outcome) -> Expected {
 
 #[test]
 #[ignore = "needs the tools for C and Python"]
-fn random_histories_in_batches_of_any_size_do_what_the_model_does() {
+fn random_commands_in_random_batches_match_the_reference_model() {
     for_each_counter(|_, instance| {
         let mut rng = fastrand::Rng::with_seed(1);
         let mut model = Model::default();
@@ -145,7 +145,7 @@ fn a_tick_is_accepted_and_changes_nothing() {
 
 #[test]
 #[ignore = "needs the tools for C and Python"]
-fn values_go_to_the_ends_of_64_bits_and_not_beyond() {
+fn a_counter_covers_the_i64_range_and_refuses_overflow() {
     let longest = format!("add {} 5", "n".repeat(64));
     let cases = [
         ("add up 9223372036854775807", Ok("9223372036854775807")),
@@ -201,7 +201,7 @@ fn is_accepted(outcome: &Outcome) -> bool {
 
 #[test]
 #[ignore = "needs the tools for C and Python"]
-fn there_is_a_bound_to_the_number_of_counters() {
+fn a_new_counter_is_refused_when_65536_exist() {
     // In C alone: that it takes Python some seconds teaches nothing.
     let module = load(&counter(Language::C));
     on_guest_stack(|| {
@@ -225,7 +225,7 @@ fn there_is_a_bound_to_the_number_of_counters() {
 
 #[test]
 #[ignore = "needs the tools for C and Python"]
-fn memory_stays_as_it_is_over_a_hundred_thousand_commands() {
+fn memory_use_does_not_grow_over_many_commands() {
     for (language, rounds) in [(Language::C, 100), (Language::Python, 20)] {
         let module = load(&counter(language));
         on_guest_stack(|| {

@@ -11,7 +11,7 @@ const SAVED: &[u8] = b"3\na 10\nb -2\nc 30\n";
 
 #[test]
 #[ignore = "needs the tools for C and Python"]
-fn a_snapshot_is_the_same_however_it_is_cut_and_restores_however_it_is_cut() {
+fn snapshot_and_restore_do_not_depend_on_the_chunk_size() {
     for_each_counter(|module, instance| {
         apply(instance, &SOME);
         for chunk_bytes in [0, 1, 3, 1 << 20] {
@@ -29,7 +29,7 @@ fn a_snapshot_is_the_same_however_it_is_cut_and_restores_however_it_is_cut() {
 
 #[test]
 #[ignore = "needs the tools for C and Python"]
-fn a_snapshot_is_of_the_moment_in_which_it_was_opened() {
+fn an_open_snapshot_is_not_affected_by_later_commands() {
     for_each_counter(|_, instance| {
         apply(instance, &SOME);
         let frozen = instance.open_snapshot().expect("opens");
@@ -98,7 +98,7 @@ fn a_malformed_snapshot_is_refused_and_the_state_stays() {
 
 #[test]
 #[ignore = "needs the tools for C and Python"]
-fn one_language_takes_over_the_state_of_the_other() {
+fn the_c_and_python_modules_restore_each_others_snapshots() {
     let [c, python] = [Language::C, Language::Python].map(|language| load(&counter(language)));
     for (from, to) in [(&c, &python), (&python, &c)] {
         on_guest_stack(|| {

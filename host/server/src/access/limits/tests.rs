@@ -26,7 +26,7 @@ fn charge(limits: &Limits, caller: &Caller, function: &str, fuel: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_caller_has_a_burst_and_then_the_rate() {
+async fn each_caller_gets_its_own_burst_and_is_then_rate_limited() {
     let limits = limits();
     assert_eq!(admitted(&limits, &visitor(1)), 500);
     advance(SECOND).await;
@@ -39,7 +39,7 @@ async fn each_caller_has_a_burst_and_then_the_rate() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refusals_are_free_at_first_and_then_come_at_the_rate() {
+async fn refusals_are_delayed_to_the_rate_limit_after_an_initial_burst() {
     let (limits, start) = (limits(), Instant::now());
     for _ in 0..100 {
         limits.pace_refusal(&visitor(1)).await;
@@ -53,7 +53,7 @@ async fn refusals_are_free_at_first_and_then_come_at_the_rate() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_delay_the_socket_and_leave_the_requests_alone() {
+async fn excess_socket_messages_are_delayed_without_using_the_request_budget() {
     let (limits, caller) = (limits(), visitor(1));
     assert!((0..1_000).all(|_| limits.count_message(&caller, 50).is_zero()));
     assert_eq!(limits.count_message(&caller, 199 << 12), SECOND);
@@ -61,7 +61,7 @@ async fn messages_delay_the_socket_and_leave_the_requests_alone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn costly_calls_pause_only_their_function_and_its_calls_that_wait() {
+async fn exceeding_the_fuel_budget_blocks_only_that_function_including_queued_calls() {
     let (limits, caller) = (limits(), visitor(1));
     let enter = |function| limits.enter(&caller, function).map(Option::unwrap);
     let calls = [(); 3].map(|()| enter("search").unwrap());
@@ -97,7 +97,7 @@ async fn several_costly_functions_share_one_budget_and_a_cheap_one_is_never_refu
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_results_of_one_caller_take_a_part_of_the_memory() {
+async fn live_query_results_are_limited_by_a_memory_share_per_caller() {
     let limits = limits();
     let hold = |caller: &Caller| limits.hold(caller).unwrap().unwrap();
     let (mut first, mut second) = (hold(&visitor(1)), hold(&visitor(1)));
@@ -111,7 +111,7 @@ async fn the_results_of_one_caller_take_a_part_of_the_memory() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_table_drops_only_idle_callers() {
+async fn a_full_caller_table_evicts_only_idle_callers() {
     let (limits, caller) = (limits(), visitor(0));
     let mut held: Vec<_> = (0..1_000).map(|_| limits.hold(&caller).unwrap()).collect();
     assert!((1..MAX_ACCOUNTS).all(|number| limits.admit(&visitor(number)).is_ok()));

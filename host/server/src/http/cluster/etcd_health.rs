@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_check_of_rkv_belongs_to_one_check_of_etcd() {
+    fn each_rkv_health_check_maps_to_exactly_one_etcd_check() {
         for (groups, checks) in [(LIVE, Check::LIVE), (READY, Check::READY)] {
             for check in checks {
                 let owners = groups.iter().filter(|group| group.1.contains(check));

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_that_fails_is_named() {
+    fn a_failed_check_gives_503_with_its_name() {
         let (status, text) = ask("", Check::Quorum);
         assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(text, "[-]quorum failed: why\nreadyz check failed\n");
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_warning_is_shown_by_a_node_that_is_ready() {
+    fn a_ready_node_returns_200_and_lists_its_warnings() {
         let mut probe = Probe::parse(Check::READY, &Parameters::new(None)).unwrap();
         probe.warnings.push("timers: why".to_owned());
         let response = probe.answer("readyz", |_| Ok(()));
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn an_excluded_check_does_not_count() {
+    fn an_excluded_check_does_not_fail_the_probe() {
         let excluded = "exclude=leader&exclude=quorum";
         let answer = (StatusCode::OK, "ok\n".to_owned());
         assert_eq!(ask(excluded, Check::Quorum), answer);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_names_exclude_nothing() {
+    fn unknown_check_names_in_exclude_are_ignored() {
         let (status, _) = ask("exclude=auth&exclude=", Check::Disk);
         assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_names_one_check() {
+    fn a_check_name_in_the_path_selects_only_that_check() {
         let probe = Probe::one(Check::READY, "disk").unwrap();
         assert_eq!(probe.checks, [Check::Disk]);
         assert!(Probe::one(Check::LIVE, "disk").is_err());

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn items_are_text_where_they_can_be() {
+    fn keys_and_values_are_text_if_utf8_and_base64_otherwise() {
         let mut kv = KeyValue {
             key: b"a".to_vec(),
             value: b"1".to_vec(),
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preview_of_text_ends_between_characters() {
+    fn a_text_preview_is_truncated_at_a_character_boundary() {
         assert_eq!(preview("aü".as_bytes(), 2), b"a");
         assert_eq!(preview("aü".as_bytes(), 9), "aü".as_bytes());
         assert_eq!(preview(b"\xff\xc3\xbc", 2), b"\xff\xc3");
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_has_only_the_key() {
+    fn a_delete_event_is_serialized_with_only_its_type_and_key() {
         let event = Event {
             r#type: EventType::Delete.into(),
             kv: Some(KeyValue {

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn forwarding_is_a_preference() {
+    fn the_forward_and_wait_preferences_are_parsed_from_the_prefer_header() {
         let of = |value| HeaderMap::from_iter([(PREFER, HeaderValue::from_static(value))]);
         assert!(wants_forwarding(&of("wait=10, Forward")));
         assert!(wants_forwarding(&of("forward; x=1")));

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_have_units() {
+    fn durations_are_parsed_with_units_and_default_to_seconds() {
         let parse = |text| parse_duration(text).map(|duration| duration.as_millis());
         let known = [
             ("500ms", 500),

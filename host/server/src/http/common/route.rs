@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_those_of_the_method() {
+    fn unknown_or_repeated_query_parameters_are_refused_per_route_and_method() {
         for (method, route, query, is_accepted) in [
             (Method::POST, "/keys/{key}", "val=a%26b=c", true),
             (Method::POST, "/keys/{key}", "&val&", true),
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn preconditions_are_refused_where_ignoring_them_would_be_wrong() {
+    fn unsupported_precondition_headers_are_refused_unless_safe_to_ignore() {
         let check = |method, name| check(method, "/keys/{key}", "", Some(name));
         assert!(check(Method::GET, header::IF_NONE_MATCH));
         assert!(!check(Method::GET, header::IF_MATCH));

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_are_no_browsers_may_call_a_node_by_any_name() {
+    fn non_browser_clients_may_use_any_host_header() {
         for head in [
             "host: load-balancer.example.org; user-agent: curl/8; accept: */*",
             "user-agent: HTTP/1.0 without a host",
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_page_neither_writes_nor_reads() {
+    fn cross_origin_browser_reads_and_writes_are_refused() {
         let host = "host: localhost:10002";
         for rest in [
             "sec-fetch-site: cross-site; sec-fetch-mode: no-cors",
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pages_of_the_node_itself_pass() {
+    fn same_origin_browser_requests_are_allowed() {
         for head in [
             "host: localhost:10002; sec-fetch-site: same-origin; origin: http://localhost:10002",
             "host: rkv.example.com; sec-fetch-site: same-origin; origin: https://rkv.example.com",
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_or_a_typed_url_reads_and_never_writes() {
+    fn a_top_level_navigation_may_get_but_not_post() {
         for site in ["none", "cross-site", "same-site"] {
             let head = format!(
                 "host: localhost:7; sec-fetch-site: {site}; sec-fetch-mode: navigate; \
@@ -229,7 +229,7 @@ mod tests {
     /// Over plain HTTP to a host other than loopback, browsers send no `Sec-Fetch-Site`, and no `Origin` on same-origin
     /// reads.
     #[test]
-    fn a_rebound_name_is_refused_and_private_ones_are_not() {
+    fn dns_rebinding_hosts_are_refused_and_private_or_configured_hosts_allowed() {
         let asked = |host| {
             let head = format!("host: {host}; accept-language: en");
             passes(Method::GET, &head)

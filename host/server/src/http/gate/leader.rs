@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_of_http_2_becomes_one_of_http_1() {
+    fn an_http_2_request_is_converted_to_http_1_for_forwarding() {
         let mut request = Request::new(Body::empty());
         *request.uri_mut() = "http://node-1:7/leader?id=2".parse().unwrap();
         *request.version_mut() = Version::HTTP_2;

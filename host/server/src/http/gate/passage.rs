@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn handler_and_client_see_the_same_id() {
+    async fn the_handler_and_the_response_header_have_the_same_request_id() {
         let metrics = HttpMetrics::default();
         let long = "x".repeat(MAX_ID_BYTES + 1);
         for (given, is_kept) in [
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_problem_document_names_its_request() {
+    async fn a_problem_document_contains_the_request_id() {
         let response = answer(&HttpMetrics::default(), "/fail", Some("order-66")).await;
         assert_eq!(response.status(), StatusCode::BAD_REQUEST);
         let body = response.into_body().collect().await.unwrap().to_bytes();

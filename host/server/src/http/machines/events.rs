@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_header_takes_precedence_over_the_parameter() {
+    fn the_last_event_id_header_takes_precedence_over_the_after_parameter() {
         assert_eq!(start("key=a", None).unwrap(), None);
         assert_eq!(start("after=7.1", None).unwrap().unwrap(), "7.1");
         assert_eq!(start("after=7", Some("")).unwrap().unwrap(), "7");
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn data_is_text_where_it_can_be() {
+    async fn event_data_is_text_if_utf8_and_base64_otherwise() {
         let mut event = EmittedEvent {
             id: "12.3".parse().unwrap(),
             time_ms: 5,
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_gap_is_an_event_with_the_id_to_resume_from() {
+    async fn a_gap_is_sent_as_a_missed_event_with_the_id_to_resume_from() {
         let text = sent(missed("12.3".parse().unwrap())).await;
         assert_eq!(
             text,

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn preconditions_are_etags_of_this_api() {
+    fn if_match_accepts_one_quoted_revision_or_a_star_and_if_none_match_only_a_star() {
         let of = |name, value| precondition(&headers(name, value)).ok();
         let revision = Some(Precondition::Revision(812));
         assert_eq!(of(header::IF_MATCH, "\"812\""), revision);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_is_a_parameter_or_a_preference() {
+    fn the_wait_time_is_read_from_the_query_or_the_prefer_header() {
         let of = |query, headers: &HeaderMap| wait(&Parameters::new(Some(query)), headers).unwrap();
         let none = HeaderMap::new();
         assert_eq!(of("", &none), None);

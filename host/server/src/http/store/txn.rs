@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_has_the_form_of_the_documentation() {
+    fn a_transaction_in_the_documented_json_format_is_parsed() {
         let txn = parse(
             r#"{"if":[{"key":"a","revision":3},{"prefix":"p/","exists":false},
                       {"key":"b","version":2,"is":">"}],
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_is_refused() {
+    fn transactions_with_unknown_missing_or_conflicting_fields_are_refused() {
         for bad in [
             r#"{"when":[]}"#,
             r#"{"if":[{"key":"a"}]}"#,

@@ -117,7 +117,7 @@ fn a_change_is_encoded_with_and_without_its_previous_value() {
 }
 
 #[test]
-fn a_revision_arrives_as_a_whole_where_it_is_wanted() {
+fn a_watch_receives_all_matching_events_of_a_revision_together() {
     let live = LiveChanges(Arc::default());
     let a = join(&live, "a", 5, 5).unwrap();
     let b = join(&live, "b", 7, 5).unwrap();
@@ -132,7 +132,7 @@ fn a_revision_arrives_as_a_whole_where_it_is_wanted() {
 }
 
 #[test]
-fn equal_watches_share_a_change_until_all_have_received_it() {
+fn watches_on_the_same_range_share_one_queued_change_until_delivered_to_all() {
     let live = LiveChanges(Arc::default());
     let first = join(&live, "a", 5, 5).unwrap();
     change(&live, 5, &["a"]);
@@ -176,7 +176,7 @@ fn a_reader_is_woken_once_for_all_its_watches() {
 }
 
 #[test]
-fn a_watch_that_lacks_changes_cannot_join() {
+fn a_watch_that_is_behind_the_live_feed_cannot_join() {
     let live = LiveChanges(Arc::default());
     let first = join(&live, "", 5, 5).unwrap();
     change(&live, 5, &["a"]);
@@ -194,7 +194,7 @@ fn a_watch_that_lacks_changes_cannot_join() {
 }
 
 #[test]
-fn previous_values_are_read_while_a_watch_wants_them() {
+fn previous_values_are_requested_only_while_a_watch_needs_them() {
     let live = LiveChanges(Arc::default());
     let _other = join(&live, "", 5, 5).unwrap();
     let with_previous = Changes {
@@ -212,7 +212,7 @@ fn previous_values_are_read_while_a_watch_wants_them() {
 }
 
 #[test]
-fn a_backlog_arrives_in_bounded_pieces_and_holds_back_progress() {
+fn a_backlog_is_delivered_in_bounded_batches_and_delays_the_progress_revision() {
     let live = LiveChanges(Arc::default());
     let watch = join(&live, "", 5, 5).unwrap();
     let common = || live.common_revision([Some(&watch)].into_iter());
@@ -230,7 +230,7 @@ fn a_backlog_arrives_in_bounded_pieces_and_holds_back_progress() {
 }
 
 #[test]
-fn only_a_slow_watch_continues_from_the_history() {
+fn only_the_slow_watch_falls_back_to_the_history_when_the_queue_is_full() {
     let live = LiveChanges(Arc::default());
     let [slow, fast, idle] = ["a", "a", "b"].map(|prefix| join(&live, prefix, 2, 2).unwrap());
     for revision in 5..10 {
@@ -245,7 +245,7 @@ fn only_a_slow_watch_continues_from_the_history() {
 }
 
 #[test]
-fn a_page_with_too_many_entries_is_cut_between_revisions() {
+fn an_oversized_page_of_changes_is_split_at_a_revision_boundary() {
     let live = LiveChanges(Arc::default());
     let watch = join(&live, "", 5, 5).unwrap();
     let count = MAX_BYTES / 4 / ENTRY_BYTES + 1;
@@ -255,7 +255,7 @@ fn a_page_with_too_many_entries_is_cut_between_revisions() {
 }
 
 #[test]
-fn after_a_failure_all_continue_from_the_history() {
+fn all_watches_fall_back_to_the_history_after_the_live_feed_fails() {
     let live = LiveChanges(Arc::default());
     let [fast, slow] = ["", ""].map(|prefix| join(&live, prefix, 5, 5).unwrap());
     change(&live, 5, &["a"]);

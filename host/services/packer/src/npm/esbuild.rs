@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_belongs_to_its_innermost_package() {
+    fn a_file_in_nested_node_modules_is_attributed_to_the_innermost_package() {
         assert_eq!(
             package_of("../node_modules/a/node_modules/@b/c/d/e.js"),
             "@b/c"

@@ -75,7 +75,7 @@ const CASES: [(&str, &str); 17] = [
 ];
 
 #[test]
-fn code_keeps_its_meaning_and_its_place() {
+fn stripping_types_preserves_behavior_and_source_positions() {
     let runtime = Runtime::new().unwrap();
     for (source, expected) in CASES {
         let javascript =
@@ -99,7 +99,7 @@ fn code_keeps_its_meaning_and_its_place() {
 }
 
 #[test]
-fn an_error_names_its_line() {
+fn errors_report_their_line_and_column() {
     for (source, expected) in [
         ("const é = ;", "2:11: SyntaxError"),
         ("let a; let a", "2:12: SyntaxError"),
@@ -133,7 +133,7 @@ fn an_error_names_its_line() {
 
 /// Joins pieces of the cases at random. All that is accepted must be JavaScript.
 #[test]
-fn damaged_sources_are_refused_or_stripped() {
+fn randomly_mutated_sources_are_refused_or_stripped_to_valid_javascript() {
     let (mut random, mut accepted) = (fastrand::Rng::with_seed(1), 0);
     let words: Vec<&str> = CASES
         .iter()

@@ -259,7 +259,7 @@ mod tests {
 
     /// `tests/tables/openapi.rs` gives the right side of each pair to a validator.
     #[test]
-    fn each_keyword_is_converted_or_left_out() {
+    fn each_json_schema_keyword_is_converted_to_openapi_or_dropped() {
         let cases: Vec<[Value; 2]> = serde_json::from_str(include_str!("cases.json")).unwrap();
         let types = json!({ "Seat": {} });
         let dialect = Dialect::new(types.as_object().unwrap(), "Problem");
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn components_get_valid_and_distinct_names_and_references_follow() {
+    fn components_are_renamed_to_valid_unique_names_and_references_are_updated() {
         let to = |name: &str| json!({ "$ref": format!("{COMPONENTS}{name}") });
         let types =
             json!({ "A B": to("Problem"), "A_B": to("A B"), "Problem": to("Ä"), "Ä": to("A_B") });

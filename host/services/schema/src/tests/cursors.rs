@@ -40,7 +40,7 @@ fn opened(function: &str, json: &str) -> Result<String, PlainCursor> {
 }
 
 #[test]
-fn a_cursor_is_sealed_wherever_it_stands_and_a_hash_is_not() {
+fn cursors_are_encrypted_anywhere_in_a_response_and_hashes_are_left_unchanged() {
     let cases = [
         ("untyped", r#"{"items":[{"text":"<K>"}],"more":"<K>"}"#),
         ("untyped", r#"{"token" : "<N>.<K>", "n":1e400}"#),
@@ -60,7 +60,7 @@ fn a_cursor_is_sealed_wherever_it_stands_and_a_hash_is_not() {
 }
 
 #[test]
-fn a_cursor_is_opened_only_where_the_caller_cannot_read_it_back() {
+fn a_cursor_is_decrypted_only_in_arguments_that_the_caller_cannot_read_back() {
     for (function, json, expected) in [
         ("typed", r#"{"from":["<a>.<b>"]}"#, r#"{"from":["a.b"]}"#),
         ("typed", r#"{"fr\u006fm":".<b>"}"#, r#"{"fr\u006fm":".b"}"#),
@@ -75,7 +75,7 @@ fn a_cursor_is_opened_only_where_the_caller_cannot_read_it_back() {
 }
 
 #[test]
-fn a_plain_cursor_is_refused_in_each_form_that_a_module_reads() {
+fn an_unencrypted_cursor_is_refused_in_every_encoding_that_a_module_accepts() {
     let escaped = format!("\\u00{:x}{}", KEY.as_bytes()[0], &KEY[1..]);
     for text in [
         KEY.to_owned(),
@@ -93,7 +93,7 @@ fn a_plain_cursor_is_refused_in_each_form_that_a_module_reads() {
 }
 
 #[test]
-fn any_bytes_without_a_cursor_stay_as_they_are() {
+fn random_input_without_a_cursor_is_left_unchanged() {
     let (schema, mut random) = (schema(), fastrand::Rng::with_seed(1));
     for _ in 0..20_000 {
         let alphabet = b"{{}[]\"\"\\:,. nu0\xff";

@@ -60,7 +60,7 @@ fn an_index_on_a_list_lists_and_counts_each_row_once() {
 }
 
 #[test]
-fn only_an_index_with_nulls_finds_nulls() {
+fn searching_an_index_for_null_requires_its_nulls_option() {
     assert_eq!(ids(true, "", &[]).unwrap(), [3, 4, 2, 1]);
     for (prefix, filters, expected) in [
         ("[null]", &[][..], &[3, 4][..]),

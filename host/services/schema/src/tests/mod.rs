@@ -54,7 +54,7 @@ fn service(schema: &Value, catalog: &str, pairs: &[(u32, &str, &str)]) -> Servic
 }
 
 #[test]
-fn each_function_is_an_operation() {
+fn each_command_and_query_becomes_an_openapi_operation() {
     let document = parsed(&handwritten())
         .unwrap()
         .openapi("shop", "1", json!({}));
@@ -73,7 +73,7 @@ fn each_function_is_an_operation() {
 }
 
 #[test]
-fn a_schema_that_could_mislead_a_client_is_refused() {
+fn a_schema_with_bad_references_bad_names_or_excessive_size_is_refused() {
     for (pointer, value, reason) in [
         (
             "/tables/stock/row/$ref",
@@ -99,7 +99,7 @@ fn a_schema_that_could_mislead_a_client_is_refused() {
 }
 
 #[test]
-fn arguments_cannot_name_another_function() {
+fn arguments_cannot_inject_a_call_to_another_function() {
     assert_eq!(
         message("hold", b" {\"a\":1}\n").unwrap(),
         br#"{"hold":{"a":1}}"#
@@ -177,7 +177,7 @@ fn no_schema_makes_the_host_panic_or_loop() {
 }
 
 #[test]
-fn only_what_needs_attention_is_a_warning() {
+fn only_job_and_timer_problems_give_warnings_and_these_contain_no_user_data() {
     let of = |states: &[&str], stopped: &[bool]| {
         let job = |state| json!({ "table": "secret", "state": state });
         let row = |stopped| json!({ "table": "secret", "key": ["secret"], "stopped": stopped });
@@ -221,7 +221,7 @@ fn warnings(catalog: Option<&[u8]>, timers: Option<&[u8]>) -> Vec<String> {
 }
 
 #[test]
-fn a_backlog_belongs_to_the_table_with_its_id() {
+fn an_outbox_backlog_is_reported_under_the_name_of_its_table() {
     let catalog = br#"{"tables":{"mail":{"id":4}}}"#;
     let outboxes = br#"{"1":{"messages":9},"4":{"messages":3,"dead":1,"oldest_ms":7}}"#;
     let status = Status::of(Some(catalog), None, Some(outboxes));

@@ -29,7 +29,7 @@ fn version(fields: &[&str], has_timer: bool) -> (Value, Value) {
 }
 
 #[test]
-fn the_fields_of_other_versions_are_listed_as_hidden() {
+fn stored_fields_missing_from_the_active_schema_are_listed_as_hidden() {
     for (fields, expected) in [
         (["id", "note", "until"].as_slice(), json!({})),
         (&["id", "note"], json!({ "t": ["until"] })),
@@ -60,7 +60,7 @@ fn effects(before: &(Value, Value), after: &(Value, Value)) -> Vec<String> {
 }
 
 #[test]
-fn every_change_of_stored_data_is_listed_with_its_rows() {
+fn a_plan_lists_every_change_to_stored_data_with_its_row_count() {
     let (all, few) = (
         version(&["id", "note", "until"], true),
         version(&["id", "until"], false),
@@ -155,7 +155,7 @@ fn every_change_of_stored_data_is_listed_with_its_rows() {
 }
 
 #[test]
-fn a_question_of_the_module_needs_confirmation_and_its_job_is_a_check() {
+fn a_module_question_requires_confirmation_and_its_build_job_is_shown_as_a_check() {
     let before = version(&["id", "note", "until"], false);
     let mut after = before.clone();
     after.0["questions"] = json!(["`note` would be lost"]);
@@ -165,7 +165,7 @@ fn a_question_of_the_module_needs_confirmation_and_its_job_is_a_check() {
 }
 
 #[test]
-fn a_table_that_the_last_activation_has_deleted_comes_back_with_a_warning() {
+fn re_adding_a_table_that_the_last_activation_deleted_gives_a_warning() {
     let before = service(&json!({ "changes": ["the table t is deleted"] }), "{}", &[]);
     let (schema, catalog) = version(&["id"], false);
     let after = service(&schema, &catalog.to_string(), &[]);
@@ -175,7 +175,7 @@ fn a_table_that_the_last_activation_has_deleted_comes_back_with_a_warning() {
 }
 
 #[test]
-fn a_change_of_a_nested_type_counts_if_the_table_has_rows() {
+fn a_nested_type_change_is_reported_only_if_the_table_has_rows() {
     let outlook = |state: Value, rows: &[(u32, &str, &str)]| {
         let [before, after] = [json!({ "enum": ["paid"] }), state].map(|state| {
             let (mut schema, catalog) = version(&["id", "note", "until"], false);

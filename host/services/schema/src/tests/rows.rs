@@ -91,7 +91,7 @@ fn rows_are_selected_by_prefix_index_and_filters() {
 }
 
 #[test]
-fn a_selection_that_does_not_fit_is_explained() {
+fn an_invalid_prefix_index_or_filter_gives_an_explanatory_error() {
     for wrong in [r#"["a"]"#, "a", "[1,2]", r#"[1,"a",2]"#, "[1.5]", "[1"] {
         assert!(
             items(None, wrong, &[])
@@ -130,7 +130,7 @@ fn a_selection_that_does_not_fit_is_explained() {
 }
 
 #[test]
-fn an_export_has_every_row_with_its_digits_and_defaults() {
+fn an_export_contains_every_row_with_exact_numbers_and_default_values() {
     let mut out = Vec::new();
     stock().export(None, &mut out).unwrap();
     let text = String::from_utf8(out).unwrap();
@@ -148,7 +148,7 @@ fn an_export_has_every_row_with_its_digits_and_defaults() {
 }
 
 #[test]
-fn the_export_of_one_table_has_the_counter_of_the_service() {
+fn a_single_table_export_includes_the_service_counter_and_no_other_table() {
     let mut out = Vec::new();
     stock().export(Some("stock"), &mut out).unwrap();
     let text = String::from_utf8(out).unwrap();

@@ -31,7 +31,7 @@ fn version(cron: Option<&str>, last: Option<&str>, next: &str) -> Service<View> 
 }
 
 #[test]
-fn a_plan_names_schedules_and_needs_no_confirmation() {
+fn a_plan_lists_schedule_changes_without_requiring_confirmation() {
     let missed = "new schedule digest: `a`, in UTC. It has missed a run, and runs at once";
     for (old, new, next, expected) in [
         (None, Some("a"), FUTURE, "new schedule digest: `a`, in UTC"),
@@ -58,7 +58,7 @@ fn a_plan_names_schedules_and_needs_no_confirmation() {
 }
 
 #[test]
-fn a_return_to_the_rollback_state_names_the_schedules_that_run_again() {
+fn a_rollback_plan_lists_the_schedules_that_would_run_again() {
     let present = version(Some("a"), Some(PAST), FUTURE);
     let plan = Setback::between(&present, &version(Some("a"), None, PAST), NOW, true).unwrap();
     assert_eq!(
@@ -68,7 +68,7 @@ fn a_return_to_the_rollback_state_names_the_schedules_that_run_again() {
 }
 
 #[test]
-fn a_replay_leaves_out_only_the_schedules_that_change() {
+fn a_replay_comparison_excludes_only_changed_or_removed_schedules() {
     for (cron, keys) in [(Some("a"), 0), (Some("b"), 2), (None, 2)] {
         let [old, new] = [Some("a"), cron].map(|cron| version(cron, None, FUTURE).pairs);
         let versions = Versions::new(old.clone(), new).unwrap();
@@ -77,7 +77,7 @@ fn a_replay_leaves_out_only_the_schedules_that_change() {
 }
 
 #[test]
-fn a_schedule_has_its_runs_and_fails_with_its_timer() {
+fn schedule_status_shows_last_and_next_run_and_whether_its_timer_is_failing() {
     let schema = json!({ "schedules": { "a": { "cron": "1" }, "b": { "cron": "2" } } });
     let row = json!({ "name": "a", "cron": "1", "last": PAST, "next": FUTURE }).to_string();
     let timers =

@@ -29,7 +29,7 @@ fn shop(stable_ids: bool, sent: u64, pairs: &[(u32, &str, &str)]) -> Service<Vie
 }
 
 #[test]
-fn rows_timers_and_messages_are_counted() {
+fn a_rollback_plan_counts_the_affected_rows_timers_and_outbox_messages() {
     let kept = [
         (1, "[1]", "same"),
         (1, "[2]", "old"),
@@ -72,7 +72,7 @@ fn rows_timers_and_messages_are_counted() {
 }
 
 #[test]
-fn messages_of_unrelated_states_are_told_apart_by_id() {
+fn outbox_messages_of_unrelated_states_are_compared_by_id() {
     let present = shop(true, 9, &[(3, "[1]", r#"{"id":"a"}"#)]);
     let kept = shop(true, 1, &[(3, "[1]", r#"{"id":"b"}"#)]);
     let plan = Setback::between(&present, &kept, NOW, false).unwrap();
@@ -84,7 +84,7 @@ fn messages_of_unrelated_states_are_told_apart_by_id() {
 }
 
 #[test]
-fn a_repeated_timer_is_a_warning_unless_both_modules_have_stable_ids() {
+fn a_timer_that_would_run_again_gives_a_warning_unless_both_modules_have_stable_ids() {
     for (stable_ids, entry, warns) in [
         ([true, true], "[50,1]", false),
         ([false, true], "[50,1]", true),

@@ -62,7 +62,7 @@ fn line(found: Option<Mismatch>) -> String {
 }
 
 #[test]
-fn answers_differ_only_in_more_than_the_declared_changes() {
+fn response_comparison_ignores_declared_schema_changes_and_reports_other_differences() {
     let (versions, old) = (versions(), r#"[{"count":1,"state":"open","note":"x"}]"#);
     for (new, expected) in [
         (r#"[{"amount":1.0,"state":"on_sale","unit":"kg"}]"#, ""),
@@ -91,7 +91,7 @@ fn answers_differ_only_in_more_than_the_declared_changes() {
 }
 
 #[test]
-fn a_difference_of_rows_has_the_table_the_key_the_field_and_both_values() {
+fn a_row_difference_reports_the_table_key_field_and_both_values() {
     let (versions, before) = (versions(), Some(r#"{"count":5}"#));
     let old = written(1, 4, before, Some(r#"{"count":100,"note":"x"}"#));
     for (new, expected) in [
@@ -115,7 +115,7 @@ fn a_difference_of_rows_has_the_table_the_key_the_field_and_both_values() {
 }
 
 #[test]
-fn timers_and_queries_are_found_in_the_state() {
+fn due_timers_and_sample_queries_are_derived_from_the_state_and_commands() {
     let at = |steady_ms| Time {
         wall_ms: 0,
         steady_ms,
@@ -143,7 +143,7 @@ fn timers_and_queries_are_found_in_the_state() {
 }
 
 #[test]
-fn of_a_converted_table_the_fields_that_the_conversion_keeps_are_compared() {
+fn row_comparison_skips_only_the_fields_that_a_table_conversion_changes() {
     let (mut next, row) = (first(), |json| [(1, r#"[4,"nut"]"#, json)]);
     next["tables"]["stock"]["version"] = json!(2);
     let old = service(&first(), CATALOG, &row(r#"{"count":3,"note":"a"}"#));

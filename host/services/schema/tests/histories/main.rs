@@ -362,30 +362,30 @@ impl World {
 
 #[test]
 #[ignore = "needs much time"]
-fn small_tables_in_rust() {
+fn random_schema_changes_on_small_tables_match_the_model_in_rust() {
     small_tables(&[false]);
 }
 
 #[test]
 #[ignore = "needs much time"]
-fn small_tables_in_typescript() {
+fn random_schema_changes_on_small_tables_match_the_model_in_typescript() {
     small_tables(&[true]);
 }
 
 #[test]
-fn small_tables_in_both_languages() {
+fn random_schema_changes_on_small_tables_match_the_model_in_both_languages() {
     small_tables(&[false, true]);
 }
 
 #[test]
 #[ignore = "needs much time"]
-fn jobs_that_outlast_activations_in_rust() {
+fn random_schema_changes_during_background_jobs_match_the_model_in_rust() {
     large_table(&[false]);
 }
 
 #[test]
 #[ignore = "needs much time"]
-fn jobs_that_outlast_activations_in_both_languages() {
+fn random_schema_changes_during_background_jobs_match_the_model_in_both_languages() {
     large_table(&[false, true]);
 }
 

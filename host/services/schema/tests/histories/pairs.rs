@@ -8,12 +8,12 @@ use crate::service::{Field, Fields, Presence, Random, Table, Version, encode, ex
 use crate::types::{TYPES, Type};
 
 #[test]
-fn rows_that_rust_has_written() {
+fn a_field_type_change_is_refused_or_preserves_rows_written_by_rust() {
     change_types(false);
 }
 
 #[test]
-fn rows_that_typescript_has_written() {
+fn a_field_type_change_is_refused_or_preserves_rows_written_by_typescript() {
     change_types(true);
 }
 

@@ -225,7 +225,7 @@ impl fmt::Debug for Type {
 }
 
 #[test]
-fn the_list_has_all_that_t_can_express() {
+fn the_test_service_uses_every_storable_type_of_the_typescript_sdk() {
     let declarations = include_str!("../../../../../fsm-guest/script/sdk/rkv.d.ts");
     for start in ["export const t: {", "export interface Type<"] {
         let (_, rest) = declarations.split_once(start).unwrap();

@@ -33,7 +33,7 @@ macro_rules! in_column {
 }
 
 #[test]
-fn a_flattened_fallback_does_not_hide_a_wrong_value() {
+fn an_invalid_value_read_by_a_flattened_fallback_variant_is_reported_as_lost() {
     flattened! { Contact, each_attribute; pub enum Contact { Mail { email: Email }, Other { #[serde(flatten)] rest: Rest } } }
     flattened! { Contact<Email>, each_attribute; pub enum Contact<T> { Mail { email: T }, Other { #[serde(flatten)] rest: Rest } } }
     flattened! { Contact, each_attribute; pub enum Contact { Mail { email: Email }, Other(Value) } }
@@ -42,7 +42,7 @@ fn a_flattened_fallback_does_not_hide_a_wrong_value() {
 }
 
 #[test]
-fn a_fallback_does_not_hide_a_wrong_value_in_a_tagged_variant_or_under_an_alias() {
+fn an_invalid_tagged_or_aliased_field_read_by_a_fallback_variant_is_reported_as_lost() {
     convert! { contacts::V, wrong_email(), each_attribute;
         |old| match old.contact { Contact::Mail { email } => Some(email), Contact::Other { .. } => None };
         pub struct Old { id: u8, #[serde(flatten)] contact: Contact }
@@ -57,7 +57,7 @@ fn a_fallback_does_not_hide_a_wrong_value_in_a_tagged_variant_or_under_an_alias(
 }
 
 #[test]
-fn a_fallback_does_not_hide_a_wrong_value_beside_an_unknown_tag() {
+fn an_invalid_value_beside_an_unknown_tag_is_reported_as_lost_despite_a_fallback() {
     let cases = contact_with(&json!({"kind": "Fax", "email": "a"}), "email");
     convert! { contacts::V, cases, data;
         |old| match old.contact { Contact::Mail { email } => Some(email), Contact::Other(_) => None };
@@ -74,7 +74,7 @@ fn a_fallback_does_not_hide_a_wrong_value_beside_an_unknown_tag() {
 }
 
 #[test]
-fn an_item_that_its_variant_reads_does_not_stand_for_an_item_that_a_map_reads() {
+fn a_list_item_read_by_the_fallback_is_reported_as_lost_even_if_another_item_is_valid() {
     version!(lax { #[key] pub id: u8, pub list: Vec<Entry<Email>> }
         #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
         pub enum Entry<T> { Mail { email: T }, Other { #[serde(flatten)] rest: Rest } }
@@ -93,7 +93,7 @@ fn an_item_that_its_variant_reads_does_not_stand_for_an_item_that_a_map_reads() 
 }
 
 #[test]
-fn a_conversion_drops_the_field_of_a_variant_only_after_a_question() {
+fn a_conversion_that_drops_a_field_of_a_variant_needs_confirmation() {
     let case = |phone| {
         (
             json!({"kind": "k", "email": "e", "phone": phone}),
@@ -117,7 +117,7 @@ fn a_conversion_drops_the_field_of_a_variant_only_after_a_question() {
 }
 
 #[test]
-fn the_fallback_of_a_column_does_not_hide_a_wrong_value() {
+fn an_invalid_column_value_read_by_a_fallback_variant_is_reported_as_lost() {
     in_column! { addresses("contact", |email| json!(email));
         Contact::Mail(email) => email;
         #[serde(untagged)] pub enum Contact { Mail(Email), Other(Value) }
@@ -142,7 +142,7 @@ fn the_fallback_of_a_column_does_not_hide_a_wrong_value() {
 }
 
 #[test]
-fn the_fallback_of_a_column_does_not_hide_a_wrong_key() {
+fn an_invalid_map_key_read_by_a_fallback_variant_is_reported_as_lost() {
     in_column! { addresses("contact.a.name", |email| json!({email: {"name": "n"}}));
         Contact::Mails(all) => all.keys().next();
         #[serde(untagged)] pub enum Contact { Mails(BTreeMap<Email, Person>), Other(BTreeMap<String, Person>) }
@@ -163,7 +163,7 @@ fn the_fallback_of_a_column_does_not_hide_a_wrong_key() {
 }
 
 #[test]
-fn the_fallback_of_a_column_does_not_hide_a_missing_field_or_an_inner_variant() {
+fn a_loss_from_a_missing_field_or_failed_inner_variant_is_reported_despite_a_fallback() {
     let valid = (json!({"to": {"email": "a@b"}}), AddressKept);
     in_column! { [valid, (json!({"to": {"fax": "a"}}), Lost("contact.to.fax"))];
         Contact::Mail { to } => to.email;
@@ -178,7 +178,7 @@ fn the_fallback_of_a_column_does_not_hide_a_missing_field_or_an_inner_variant() 
 }
 
 #[test]
-fn a_conversion_keeps_a_long_list_from_the_fallback_under_another_name() {
+fn a_conversion_that_moves_a_long_fallback_list_to_another_field_is_accepted() {
     in_column! { ["a@b", "a"].map(|email| (json!(vec![email; 1_001]), Accepted));
         contact => contact;
         #[serde(untagged)] pub enum Contact { Mails(Vec<Email>), Other(Value) }
@@ -186,7 +186,7 @@ fn a_conversion_keeps_a_long_list_from_the_fallback_under_another_name() {
 }
 
 #[test]
-fn a_conversion_that_parses_the_whole_fallback_must_still_use_each_value() {
+fn a_value_that_a_conversion_parses_from_the_fallback_but_ignores_is_reported_as_lost() {
     in_column! { [(json!({"email": "a", "name": "n"}), Lost("contact.email"))];
         Contact::Mail { name, .. } => name,
         Contact::Other(all) => serde_json::from_value::<Texts>(all).unwrap()["name"];
@@ -200,7 +200,7 @@ fn a_conversion_that_parses_the_whole_fallback_must_still_use_each_value() {
 }
 
 #[test]
-fn a_fallback_does_not_hide_a_wrong_number_that_is_stored_as_a_string() {
+fn an_invalid_numeric_string_read_by_a_fallback_variant_is_reported_as_lost() {
     in_column! { [(json!("12x"), Lost("contact"))];
         Contact::Call(number) => number;
         #[serde(untagged)] pub enum Contact {

@@ -12,7 +12,7 @@ fn wrong_tags() -> [Case; 2] {
 }
 
 #[test]
-fn a_flattened_option_drops_no_field_that_takes_any_value() {
+fn an_untyped_json_field_dropped_by_a_flattened_option_is_reported_as_lost() {
     macro_rules! with_fields {
         ($($fields:tt)+) => {
             convert! { Stored, wrong_tags(), each_attribute;
@@ -32,7 +32,7 @@ fn a_flattened_option_drops_no_field_that_takes_any_value() {
 }
 
 #[test]
-fn a_nested_flattened_option_drops_no_field_that_takes_any_value() {
+fn an_untyped_json_field_dropped_by_a_nested_flattened_option_is_reported_as_lost() {
     let cases = wrong_tags().map(|(inner, expected)| match expected {
         Lost(_) => (json!({"inner": inner}), Lost("inner.meta")),
         other => (json!({"inner": inner}), other),
@@ -60,7 +60,7 @@ fn a_nested_flattened_option_drops_no_field_that_takes_any_value() {
 }
 
 #[test]
-fn a_map_in_a_failed_option_drops_no_entry() {
+fn map_entries_in_a_flattened_option_that_fails_to_parse_are_reported_as_lost() {
     convert! { contacts::V, wrong_email(), each_attribute;
         |old| old.all.and_then(|mut all| all.remove("email").flatten());
         pub struct Old { id: u8, kind: String, #[serde(flatten)] all: Option<BTreeMap<String, Option<Email>>> }
@@ -74,7 +74,7 @@ fn a_map_in_a_failed_option_drops_no_entry() {
 
 /// The stored type has the same schema as the old type, but its map is outside of the `Option`.
 #[test]
-fn a_map_in_an_option_that_lacks_a_field_drops_no_entry() {
+fn map_entries_in_a_flattened_option_with_a_missing_field_are_reported_as_lost() {
     version!(lax { #[key] pub id: u8, pub inner: Inner }
         #[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
         pub struct Inner { #[serde(flatten)] extra: Option<Extra>, #[serde(flatten)] rest: Rest }
@@ -98,7 +98,7 @@ fn a_map_in_an_option_that_lacks_a_field_drops_no_entry() {
 }
 
 #[test]
-fn a_nested_default_does_not_stand_for_a_field_of_the_row() {
+fn a_dropped_field_is_reported_even_if_a_nested_default_has_the_same_name_and_value() {
     version!(flat { #[key] pub id: u8, pub size: u8, pub part: Part }
         #[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
         pub struct Part { pub name: String }

@@ -10,7 +10,7 @@ fn only_tel() -> [Case; 1] {
 }
 
 #[test]
-fn a_flattened_enum_drops_no_field_of_an_unknown_or_another_variant() {
+fn fields_of_an_unknown_or_different_variant_of_a_flattened_enum_are_reported_as_lost() {
     for (wrong, path) in [
         (json!({"kind": "mail"}), "email"),
         (json!({"phone": "1"}), "phone"),
@@ -24,7 +24,7 @@ fn a_flattened_enum_drops_no_field_of_an_unknown_or_another_variant() {
 }
 
 #[test]
-fn a_map_does_not_hide_a_tagged_variant_that_is_unknown_or_has_a_wrong_value() {
+fn an_unknown_or_invalid_tagged_variant_is_reported_as_lost_despite_a_flattened_map() {
     macro_rules! with_fields {
         ($($fields:tt)+) => {
             convert! { contacts::V, wrong_email(), each_attribute;
@@ -50,7 +50,7 @@ fn a_map_does_not_hide_a_tagged_variant_that_is_unknown_or_has_a_wrong_value() {
 }
 
 #[test]
-fn a_map_does_not_hide_the_wrong_value_of_an_untagged_variant() {
+fn an_invalid_value_of_an_untagged_variant_is_reported_as_lost_despite_a_flattened_map() {
     version!(phoned { #[key] pub id: u8, pub phone: String });
     macro_rules! with_enum {
         ($contact:ty; $definition:item) => {
@@ -79,7 +79,7 @@ fn a_map_does_not_hide_the_wrong_value_of_an_untagged_variant() {
 
 /// `Contact` takes `email`, although its first variant fits the row, too.
 #[test]
-fn a_map_does_not_hide_the_fields_of_a_second_enum_that_has_failed() {
+fn fields_of_a_second_enum_that_fails_to_parse_are_reported_despite_a_flattened_map() {
     version!(all { #[key] pub id: u8, pub email: String, pub fax: String, pub phone: String });
     convert! { all::V, [(json!({"email": "a@b", "fax": "2", "phone": "1"}), Lost("phone"))], data;
         |old| (old.contact, old.rest.get("fax"), old.second);
@@ -92,7 +92,7 @@ fn a_map_does_not_hide_the_fields_of_a_second_enum_that_has_failed() {
 }
 
 #[test]
-fn one_item_of_a_list_does_not_stand_for_another() {
+fn a_loss_in_one_list_item_is_reported_even_if_another_item_keeps_the_same_field() {
     version!(same_fields { #[key] pub id: u8, pub list: Vec<Entry> }
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)] #[serde(tag = "kind")]
         pub enum Entry { Text { email: String }, Mail { #[serde(flatten)] contact: Option<Contact> } }
@@ -133,7 +133,7 @@ fn one_item_of_a_list_does_not_stand_for_another() {
 }
 
 #[test]
-fn a_variant_with_a_flattened_map_does_not_hide_a_dropped_column() {
+fn a_dropped_column_is_reported_even_if_a_variant_has_a_flattened_map() {
     version!(wide { #[key] pub id: u8, pub legacy: String, pub mode: String, pub text: String });
     let row = |mode| json!({"legacy": "l", "mode": mode, "text": "a@b"});
     convert! { wide::V, [(row("Plain"), AddressKept), (row("open"), Lost("legacy"))], each_attribute;
@@ -147,7 +147,7 @@ fn a_variant_with_a_flattened_map_does_not_hide_a_dropped_column() {
 }
 
 #[test]
-fn a_null_variant_does_not_hide_a_later_variant() {
+fn a_dropped_variant_is_reported_even_if_an_earlier_variant_is_null() {
     convert! { nullable::V, only_tel(), each_attribute;
         |old| old.contact.map(|contact| match contact {
             Contact::Fax(to) => to,
@@ -167,7 +167,7 @@ fn a_null_variant_does_not_hide_a_later_variant() {
 }
 
 #[test]
-fn a_map_in_an_option_that_lacks_a_variant_drops_no_entry() {
+fn map_entries_in_a_flattened_option_with_no_matching_variant_are_reported_as_lost() {
     let valid = (json!({"email": "Known", "tel": "a@b"}), AddressKept);
     let [invalid] = only_tel();
     convert! { nullable::V, [valid, invalid], derive(Deserialize, JsonSchema);
@@ -196,7 +196,7 @@ fn a_map_in_an_option_that_lacks_a_variant_drops_no_entry() {
 }
 
 #[test]
-fn a_later_variant_that_makes_an_option_fail_does_not_hide_the_first() {
+fn a_valid_variant_is_reported_as_lost_if_a_later_flattened_field_fails_its_option() {
     macro_rules! with_other {
         ($other:ty; $($definition:item)?) => {
             convert! { nullable::V, [(json!({"email": "a@b"}), Lost("email"))];
@@ -218,7 +218,7 @@ fn a_later_variant_that_makes_an_option_fail_does_not_hide_the_first() {
 }
 
 #[test]
-fn a_variant_that_fits_through_an_outer_field_does_not_hide_another() {
+fn a_dropped_variant_is_reported_even_if_another_variant_matches_an_outer_field() {
     convert! { contacts::V, [(json!({"kind": "Mail", "email": "a@b", "phone": "1"}), Lost("phone"))], data;
         |old| (old.email, old.contact);
         pub struct Old { id: u8, email: String, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Rest }

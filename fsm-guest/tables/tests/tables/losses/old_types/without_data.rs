@@ -12,7 +12,7 @@ fn stored(email: &str) -> Test<first::V> {
 }
 
 #[test]
-fn a_flattened_option_drops_no_field_of_the_row_but_the_conversion_can() {
+fn a_conversion_may_drop_values_but_a_field_dropped_by_a_flattened_option_is_reported() {
     macro_rules! converted {
         ($module:ident, $($serialize:path)?) => {
             version!($module (version = 2, from = Old) { #[key] pub id: u8, pub who: Option<String>, pub color: String }
@@ -37,7 +37,7 @@ fn a_flattened_option_drops_no_field_of_the_row_but_the_conversion_can() {
 
 /// Each old type reads `email` in a flattened `Option` that plain serde decodes.
 #[test]
-fn a_flattened_option_drops_no_field_in_any_mix_of_plain_and_data_types() {
+fn a_field_dropped_by_a_flattened_option_is_reported_for_plain_serde_and_data_types() {
     macro_rules! converted {
         (|$old:ident| $contact:expr; $($item:item)+) => {{
             version!(converted (version = 2, from = Old) { #[key] pub id: u8, pub email: Option<String> }
@@ -65,7 +65,7 @@ fn a_flattened_option_drops_no_field_in_any_mix_of_plain_and_data_types() {
 }
 
 #[test]
-fn a_deserializer_of_the_old_type_drops_no_field_without_a_question() {
+fn a_field_dropped_by_a_custom_deserializer_of_the_old_type_needs_confirmation() {
     version!(cleaned (version = 2, from = Old) { #[key] pub id: u8, pub is_reachable: bool }
         #[derive(serde::Deserialize, JsonSchema)]
         pub struct Old { id: u8, #[serde(deserialize_with = "if_valid")] email: Option<Email> }

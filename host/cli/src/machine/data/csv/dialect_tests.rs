@@ -38,7 +38,7 @@ fn assert_imports(file: &str, field: &str, value: Value, warnings: &[&str]) {
 }
 
 #[test]
-fn a_cell_has_the_value_that_its_writer_meant() {
+fn cells_in_postgres_sqlite_pandas_and_mysql_notation_are_parsed_without_warnings() {
     let time = "2027-01-31T08:00:00";
     for (field, cell, value) in [
         // PostgreSQL 15
@@ -124,7 +124,7 @@ fn an_ambiguous_cell_gives_one_warning_with_its_line() {
 }
 
 #[test]
-fn the_rest_of_a_file_shows_whether_a_cell_is_ambiguous() {
+fn ambiguity_warnings_depend_on_the_header_delimiter_and_other_cells() {
     assert_imports(
         ",id,s\n0,1,\n",
         "s",
@@ -164,7 +164,7 @@ fn a_number_that_may_not_be_whole_is_refused() {
 }
 
 #[test]
-fn a_key_of_empty_text_is_not_a_blank_line() {
+fn a_quoted_empty_key_is_read_as_a_row_and_not_skipped_as_a_blank_line() {
     let columns = [column("k", "string", false)];
     let mut lines = Lines::new(&b"k\n\n\"\"\n"[..]).unwrap();
     let mut reader = Reader::new(&mut lines, &columns, &["k".to_owned()], &[]).unwrap();
@@ -175,7 +175,7 @@ fn a_key_of_empty_text_is_not_a_blank_line() {
 }
 
 #[test]
-fn a_line_of_separators_is_refused_with_the_limit() {
+fn a_line_with_too_many_separators_is_refused_and_the_error_names_the_limit() {
     let commas = ",".repeat(MAX_HEAD_BYTES + 1);
     for (file, reason) in [
         (

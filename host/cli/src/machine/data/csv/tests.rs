@@ -30,7 +30,7 @@ fn read(file: impl Into<Vec<u8>>) -> Result<Vec<Value>, String> {
 }
 
 #[test]
-fn a_file_gives_the_same_rows_however_it_was_saved() {
+fn a_file_gives_the_same_rows_regardless_of_encoding_delimiter_and_line_endings() {
     let clean = "seat_id,note,paid\n1,\"é, \"\"b\"\"\",true\n2,,\n";
     let expected = [
         json!({"seat_id": 1, "note": "é, \"b\"", "paid": true}),
@@ -119,7 +119,7 @@ fn an_error_names_the_line_and_the_cause() {
 }
 
 #[test]
-fn any_text_is_exported_as_text_and_imported_as_it_was() {
+fn random_text_round_trips_through_csv_and_is_never_exported_as_a_formula() {
     let (mut random, columns) = (fastrand::Rng::with_seed(1), columns());
     let alphabet = Vec::from_iter("'=-@\"\r\n\t ,;aé".chars());
     for _ in 0..3_000 {

@@ -69,7 +69,7 @@ async fn sent(outbox: Outbox<'_>, receipts: &str, failed: Vec<Pending<Failed>>) 
 }
 
 #[tokio::test]
-async fn an_acknowledgement_without_room_is_repeated_and_does_not_hold_back_the_others() {
+async fn an_ack_refused_for_lack_of_space_is_retried_without_blocking_other_acks() {
     let refusal =
         |all: &[String]| (all.len() <= 2).then_some((StatusCode::INSUFFICIENT_STORAGE, "full"));
     with_node(refusal, async |outbox, commands| {
@@ -99,7 +99,7 @@ fn timeout_then_trap(commands: &[String]) -> (StatusCode, &'static str) {
 }
 
 #[tokio::test]
-async fn slow_replies_fail_and_do_not_hold_back_the_others() {
+async fn replies_that_time_out_fail_their_messages_without_blocking_other_acks() {
     let refusal = |all: &[String]| {
         let receipts = all.last()?.strip_prefix("mail_ack ")?;
         receipts
@@ -126,7 +126,7 @@ async fn slow_replies_fail_and_do_not_hold_back_the_others() {
 }
 
 #[tokio::test]
-async fn outcomes_wait_for_a_service_that_answers_nothing_and_are_then_sent_alone() {
+async fn acks_are_postponed_while_the_service_is_unresponsive_and_then_sent_one_by_one() {
     let refusal = |all: &[String]| (all.len() <= 4).then(|| timeout_then_trap(all));
     with_node(refusal, async |outbox, commands| {
         let mut outcomes = sent(outbox, "ab", Vec::new()).await;
@@ -155,7 +155,7 @@ fn after_a_minute(outcomes: &mut Outcomes) -> String {
 }
 
 #[tokio::test]
-async fn a_reply_that_blocks_the_service_does_not_use_up_the_time_of_the_others() {
+async fn a_reply_that_blocks_the_service_does_not_make_other_pending_acks_expire() {
     // The client sends a command twice. `x` blocks its own command and the next one.
     let refusal = |all: &[String]| {
         let is_blocked = all.iter().rev().take(3).any(|call| call.contains('x'));
@@ -174,7 +174,7 @@ async fn a_reply_that_blocks_the_service_does_not_use_up_the_time_of_the_others(
 }
 
 #[tokio::test]
-async fn outcomes_do_not_wait_after_a_lasting_refusal() {
+async fn postponed_acks_are_dropped_after_a_permanent_error() {
     let refusal = |all: &[String]| match all.len() {
         ..=4 => Some(timeout_then_trap(all)),
         _ => Some((StatusCode::FORBIDDEN, "forbidden")),
@@ -190,7 +190,7 @@ async fn outcomes_do_not_wait_after_a_lasting_refusal() {
 }
 
 #[tokio::test]
-async fn outcomes_without_room_expire_but_not_during_an_outage() {
+async fn outcomes_refused_for_lack_of_space_expire_but_not_during_an_outage() {
     let refusal = |all: &[String]| match all.len() {
         3..=6 => Some(timeout_then_trap(all)),
         _ => Some((StatusCode::INSUFFICIENT_STORAGE, "full")),

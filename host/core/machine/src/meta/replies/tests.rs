@@ -45,7 +45,7 @@ fn old_replies_are_dropped_by_age_and_by_size() {
 }
 
 #[test]
-fn the_response_to_a_command_can_be_too_large_to_be_kept() {
+fn a_retry_gets_already_applied_if_the_response_was_too_large_to_keep() {
     let mut replies = KnownReplies::default();
     let large = filler(MAX_RESPONSE_BYTES + 1);
     replies.add("k", b"", (7, 0), &large, Rules::of(5));
@@ -54,7 +54,7 @@ fn the_response_to_a_command_can_be_too_large_to_be_kept() {
 }
 
 #[test]
-fn replies_are_read_back() {
+fn stored_replies_round_trip_through_encoding() {
     let mut replies = KnownReplies::default();
     let others = [
         refused(),
@@ -72,14 +72,14 @@ fn replies_are_read_back() {
 }
 
 #[test]
-fn a_command_that_no_module_got_can_be_repeated() {
+fn a_no_module_reply_is_not_stored_for_deduplication() {
     let mut replies = KnownReplies::default();
     replies.add("k", b"", (1, 0), &Reply::NoModule, Rules::of(5));
     assert_eq!(replies, KnownReplies::default());
 }
 
 #[test]
-fn a_key_outlasts_its_response() {
+fn an_idempotency_key_still_deduplicates_after_its_response_is_evicted() {
     let mut replies = KnownReplies::default();
     let trapped = Reply::Trapped(TrapKind::OutOfFuel);
     replies.add("applied", b"add", (1, 0), &response("1"), Rules::NEWEST);
@@ -110,7 +110,7 @@ fn a_key_outlasts_its_response() {
 
 #[test]
 #[ignore = "needs much time"]
-fn keys_are_guaranteed_for_a_minute_and_only_then_new_ones_are_refused() {
+fn a_full_idempotency_table_evicts_keys_only_after_their_guaranteed_minute() {
     let mut replies = KnownReplies::default();
     let (mut index, empty) = (0, response(""));
     // 25,000 a second.

@@ -58,7 +58,7 @@ fn changed(mut node: Observed, change: fn(&mut Observed)) -> Observed {
 }
 
 #[test]
-fn each_reason_leads_to_its_action() {
+fn the_policy_chooses_the_expected_checkpoint_snapshot_or_purge_for_each_node_state() {
     let (idle, busy) = (leader(0, 0, 1), leader(9, 64, 1));
     let purge = Actions {
         purge: Some(10),
@@ -95,14 +95,14 @@ fn each_reason_leads_to_its_action() {
 }
 
 #[test]
-fn a_small_disk_lowers_the_minimum() {
+fn a_small_disk_lowers_the_log_size_that_triggers_a_checkpoint() {
     let small = |new_mib| changed(leader(9, new_mib, 1), |node| node.interval = 8 * MIB);
     assert_eq!(policy().decide(&small(7)).0, NOTHING);
     assert_eq!(policy().decide(&small(8)).0, CHECKPOINT);
 }
 
 #[test]
-fn a_request_is_repeated_only_after_another_snapshot_has_ended() {
+fn a_requested_snapshot_is_retried_only_after_another_snapshot_has_finished() {
     let node = changed(follower(9, 0, 1), |node| node.requested = Some(25));
     let (first, policy) = policy().decide(&node);
     let (second, policy) = policy.decide(&node);
@@ -112,7 +112,7 @@ fn a_request_is_repeated_only_after_another_snapshot_has_ended() {
 
 /// Nothing is written while the log is full, so nothing else would ever free it.
 #[test]
-fn a_full_log_is_freed_without_new_entries_and_after_a_failed_snapshot() {
+fn a_full_log_triggers_checkpoint_retries_and_a_purge_without_new_entries() {
     let full = Observed {
         log_bytes: 32 * MIB,
         bytes_after_older: 32 * MIB,

@@ -56,16 +56,16 @@ fn compare(version: u32, engine: &Engine) {
 }
 
 #[test]
-fn versions_with_the_first_rules_keep_their_results() {
+fn log_versions_up_to_5_match_their_golden_results() {
     compare_all(versions::FIRST_LOG..=5);
 }
 
 #[test]
-fn versions_with_independent_machines_keep_their_results() {
+fn log_versions_6_and_7_match_their_golden_results() {
     compare_all(6..=7);
 }
 
 #[test]
-fn versions_with_stored_machines_keep_their_results() {
+fn log_versions_from_8_on_match_their_golden_results() {
     compare_all(8..=versions::newest_log());
 }

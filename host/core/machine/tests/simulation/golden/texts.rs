@@ -7,7 +7,7 @@ use rkv_wasm::Fault;
 
 /// Each line of the file must stay. Later log versions may add texts.
 #[test]
-fn texts_that_are_hashed_into_digests_stay() {
+fn error_texts_that_are_hashed_into_digests_do_not_change() {
     let traps = (0..=u8::MAX).filter_map(TrapKind::from_code);
     let traps = traps.map(|kind| format!("trap {}: {kind}", kind.code()));
     let auth = (0..256).filter_map(AuthError::from_code);

@@ -253,14 +253,14 @@ fn simulate(seed: u64, bug: Option<Bug>) -> Result<usize, String> {
 }
 
 #[test]
-fn no_change_of_hosts_costs_a_vote_or_lets_a_write_in_early() {
+fn host_changes_never_lose_a_voter_or_allow_writes_with_too_few_voters() {
     let run = |seed| simulate(seed, None).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     let replaced: usize = (0..SEEDS).map(run).sum();
     assert!(replaced as u64 > SEEDS, "only {replaced} replacements");
 }
 
 #[test]
-fn each_deliberate_bug_of_the_rules_for_members_is_found() {
+fn the_simulation_detects_each_bug_injected_into_the_membership_rules() {
     for (bug, symptom) in [
         (Bug::NameAlone, "more voters than hosts"),
         (Bug::IgnoresUnlisted, "more voters than hosts"),

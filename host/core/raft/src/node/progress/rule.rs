@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_with_a_working_majority_stays() {
+    fn a_leader_with_a_working_majority_keeps_the_leadership() {
         assert_eq!(successor_of_first(&[900, 0, 0], &[]), None);
         assert_eq!(successor_of_first(&[0, 3_000, 0], &[]), None);
         assert_eq!(successor_of_first(&[0, 0, 0], &[(2, 1)]), None);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peak_lasts_for_its_samples() {
+    fn a_peak_value_expires_after_a_fixed_number_of_samples() {
         let mut peak = Peak::default();
         peak.note(ms(7));
         let later: Vec<Duration> = (0..PEAK_SAMPLES).map(|_| peak.note(ms(1))).collect();
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_begins_with_the_work_and_ends_with_any_progress() {
+    fn stall_time_starts_when_work_is_pending_and_resets_on_any_progress() {
         let (mut stall, start) = (Stall::default(), Instant::now());
         for (at, position, goal, expected) in [
             (0, 5, 5, 0),

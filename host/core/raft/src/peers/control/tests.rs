@@ -85,7 +85,7 @@ async fn connected() -> (ControlLane, Connection) {
 }
 
 #[tokio::test]
-async fn a_request_continues_the_dial_of_one_that_timed_out() {
+async fn a_request_reuses_the_pending_connection_attempt_of_a_timed_out_request() {
     let (lane, listener) = lane_and_listener().await;
     let is_late = Notify::new();
     let slow_peer = async { answer(&mut accept_once(listener, is_late.notified()).await).await };
@@ -98,7 +98,7 @@ async fn a_request_continues_the_dial_of_one_that_timed_out() {
 }
 
 #[tokio::test]
-async fn late_requests_keep_their_connection_and_get_only_their_own_answers() {
+async fn timed_out_requests_keep_the_connection_and_late_responses_are_not_mismatched() {
     for (request, late) in [(heartbeat(), 2), (vote_check(), 8)] {
         let (lane, mut peer) = connected().await;
         for _ in 1..late {
@@ -132,7 +132,7 @@ async fn other_requests_do_not_take_the_connection_of_heartbeats() {
 }
 
 #[tokio::test]
-async fn only_reports_measure_the_round_trip() {
+async fn a_report_request_records_a_round_trip_sample() {
     let (lane, mut peer) = connected().await;
     assert_eq!(lane.round_trips.distance(), Duration::ZERO);
     let report = ControlRequest::Report {
@@ -169,7 +169,7 @@ async fn a_connection_is_closed_after_an_answer_with_another_id() {
 }
 
 #[tokio::test]
-async fn a_late_connection_to_an_old_address_is_closed() {
+async fn a_connection_with_a_pending_request_is_discarded_after_the_peer_address_changes() {
     let (lane, mut peer) = connected().await;
     let moves = async {
         next_frame(&mut peer).await.unwrap();
@@ -186,7 +186,7 @@ async fn a_late_connection_to_an_old_address_is_closed() {
 }
 
 #[tokio::test]
-async fn heartbeats_do_not_try_one_silent_connection_after_the_other() {
+async fn repeated_heartbeat_timeouts_cause_a_new_dial_instead_of_trying_idle_connections() {
     let (lane, _peer) = connected().await;
     let (other, _other_peer) = connected().await;
     lane.idle.lock().append(&mut other.idle.lock());

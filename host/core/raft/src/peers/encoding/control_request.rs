@@ -297,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_for_a_read_index_may_have_a_vote() {
+    fn a_read_index_request_round_trips_with_and_without_a_vote() {
         for vote in [Some(Vote::new_committed(3, 2)), None] {
             let read = ControlRequest::read(ControlRequest::ReadIndex(vote).to_wire().into());
             assert!(matches!(read, Ok(ControlRequest::ReadIndex(sent)) if sent == vote));

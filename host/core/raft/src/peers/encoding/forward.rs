@@ -238,7 +238,7 @@ mod tests {
     use rkv_types::TrapKind;
 
     #[test]
-    fn every_outcome_is_read_back() {
+    fn every_forwarded_outcome_round_trips_through_encoding() {
         let text = || "why".to_owned();
         let errors = [
             ProposeError::NotLeader {

@@ -97,7 +97,7 @@ impl Accepted {
 }
 
 #[tokio::test]
-async fn the_outcome_is_that_of_the_leader_and_the_connection_is_reused() {
+async fn a_forwarded_command_returns_the_result_of_the_leader_over_the_existing_connection() {
     let pair = Pair::start().await;
     let mut accepted = pair.connect().await;
     let serve = async {
@@ -155,7 +155,7 @@ async fn skip(time: Duration) {
 }
 
 #[tokio::test]
-async fn a_silent_connection_is_replaced_but_delivers_its_other_outcomes() {
+async fn a_connection_is_replaced_after_a_timeout_but_still_delivers_pending_responses() {
     let pair = Pair::start().await;
     let serve = async {
         let (mut silent, _lost) = pair.accept().await;
@@ -192,7 +192,7 @@ async fn a_command_is_not_sent_after_its_client_has_gone_or_timed_out() {
 }
 
 #[tokio::test]
-async fn only_an_unsent_command_is_withdrawn_from_a_replaced_leader() {
+async fn a_leader_change_cancels_a_forwarded_command_only_if_not_yet_sent() {
     let pair = Pair::start().await;
     let command = |bytes: &'static str| ClientCommand {
         bytes: bytes.into(),

@@ -45,7 +45,7 @@ fn the_number_of_durable_entries_in_memory_is_limited() {
 
 /// The commit of truncated entries must not count for those that replaced them.
 #[test]
-fn rewritten_entries_wait_for_their_own_commit() {
+fn entries_rewritten_after_a_truncation_stay_in_memory_until_their_own_write_is_durable() {
     let (mut tail, old) = tail(0, 0..5);
     assert_eq!(tail.truncate(Some(id(1, 1))).unwrap(), Some(2));
     let new = tail.append(&entries(2, 2..4)).unwrap().ticket;
@@ -58,7 +58,7 @@ fn rewritten_entries_wait_for_their_own_commit() {
 }
 
 #[test]
-fn a_range_on_disk_is_invalid_after_a_truncation() {
+fn truncation_and_purge_change_the_epoch_but_an_append_does_not() {
     let (mut tail, ticket) = tail(0, 0..9);
     tail.mark_durable(ticket);
     let before = tail.slice(0, 9).epoch;
@@ -89,7 +89,7 @@ fn a_truncation_of_entries_that_are_only_on_disk_empties_the_tail() {
 }
 
 #[test]
-fn a_position_from_the_disk_is_valid_until_entries_are_removed() {
+fn a_cached_entry_position_survives_appends_and_is_invalidated_by_a_truncation() {
     let mut tail = Tail::new(0, None, Some(id(1, 4)), 5 * WEIGHT);
     let epoch = tail.epoch();
     assert_eq!(tail.bytes_after(Some(2)), BytesAfter::OnDisk(3));
@@ -102,7 +102,7 @@ fn a_position_from_the_disk_is_valid_until_entries_are_removed() {
 }
 
 #[test]
-fn the_size_after_an_index_is_never_too_low() {
+fn the_byte_count_after_an_index_is_never_underestimated() {
     let (mut tail, _) = tail(9, 0..5);
     assert_eq!(tail.bytes_after(Some(2)), BytesAfter::Known(2 * WEIGHT));
     tail.truncate(Some(id(1, 3))).unwrap();

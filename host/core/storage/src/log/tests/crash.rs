@@ -31,7 +31,7 @@ fn acknowledged_operations_survive_crashes_and_disk_failures() {
 
 /// Proves that the test above can fail.
 #[test]
-fn a_disk_that_ignores_syncs_is_detected() {
+fn the_crash_test_detects_a_disk_that_ignores_syncs() {
     let caught = |seed: &u64| Trial::new(*seed, TestBackend::lying).run().is_err();
     let caught = (0..20).filter(caught).count();
     assert!(caught >= 15, "{caught} of 20");

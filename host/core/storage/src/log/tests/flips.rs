@@ -11,7 +11,7 @@ const COMMITS: u64 = 30;
 const PER_COMMIT: u64 = 10;
 
 #[tokio::test]
-async fn a_flipped_bit_is_refused_or_harmless() {
+async fn a_log_with_a_flipped_bit_fails_to_open_or_reads_back_intact() {
     let temp = tempfile::tempdir().unwrap();
     let path = DataDir::open(temp.path()).unwrap().log();
     let open = || {

@@ -80,7 +80,7 @@ fn a_flush_writes_nothing_if_the_committed_id_is_durable_or_absent() {
 }
 
 #[test]
-fn a_flush_waits_for_a_commit_that_already_has_the_id() {
+fn a_flush_waits_for_a_running_write_that_already_includes_the_committed_id() {
     let backend = disk();
     let mut log = open(&backend);
     append(&mut log, 0..1);

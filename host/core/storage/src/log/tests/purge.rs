@@ -1,7 +1,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_purge_stops_at_the_floor() {
+async fn a_purge_keeps_the_entries_after_the_purge_floor() {
     let backend = disk();
     let mut log = open(&backend);
     log.set_purge_floor(PurgeFloor::Nothing).unwrap();

@@ -96,12 +96,12 @@ impl StoreBuilder<TypeConfig, LogStore, LastApplied, (tempfile::TempDir, DataDir
 }
 
 #[tokio::test]
-async fn the_log_store_passes_the_suite_from_memory() {
+async fn the_openraft_storage_suite_passes_with_entries_cached_in_memory() {
     Suite::test_all(Builder(LogLimits::DEFAULT)).await.unwrap();
 }
 
 /// With no entries cached in memory, every durable entry is read back from the file.
 #[tokio::test]
-async fn the_log_store_passes_the_suite_from_disk() {
+async fn the_openraft_storage_suite_passes_with_entries_read_from_disk() {
     Suite::test_all(Builder(with_tail(0))).await.unwrap();
 }

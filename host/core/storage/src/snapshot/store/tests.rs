@@ -87,7 +87,7 @@ fn equal_snapshots_have_equal_ids_and_others_do_not() {
 }
 
 #[test]
-fn two_snapshots_are_kept_and_the_log_after_the_older_one() {
+fn two_snapshots_are_kept_and_the_log_is_purged_only_up_to_the_older_snapshot() {
     let fixture = Fixture::new();
     assert_eq!(fixture.store.purge_floor(), PurgeFloor::Nothing);
     write(&fixture.store, 1, &[b"1"]);
@@ -140,7 +140,7 @@ fn every_truncation_and_every_flipped_bit_is_detected() {
 }
 
 #[test]
-fn exchanged_chunks_are_detected_without_the_sha256() {
+fn swapped_chunks_are_detected_without_checking_the_sha256() {
     let fixture = Fixture::new();
     let snapshot = write(&fixture.store, 1, &[b"aaaa", b"bbbb"]);
     let mut bytes = fs::read(snapshot.path()).unwrap();
@@ -249,7 +249,7 @@ fn an_empty_or_too_large_chunk_is_refused() {
 }
 
 #[test]
-fn a_writer_can_go_back_to_an_earlier_chunk() {
+fn a_rewound_writer_produces_the_same_snapshot_as_without_the_discarded_chunk() {
     let (fixture, other) = (Fixture::new(), Fixture::new());
     let mut writer = fixture.store.begin(meta(9), b"head".to_vec()).unwrap();
     writer.write_chunk(b"kept").unwrap();

@@ -75,7 +75,7 @@ fn an_incomplete_or_wrong_transfer_is_refused() {
 }
 
 #[test]
-fn a_later_transfer_takes_over() {
+fn a_new_transfer_replaces_an_unfinished_transfer() {
     let sender = Fixture::new();
     let receiver = Fixture::new();
     let old = write(&sender.store, 1, &[b"1"]);

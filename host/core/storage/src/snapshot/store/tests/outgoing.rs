@@ -79,7 +79,7 @@ async fn a_transfer_starts_again_if_the_writer_discards_bytes() {
 }
 
 #[tokio::test]
-async fn the_writer_and_the_reader_fail_without_each_other() {
+async fn dropping_the_snapshot_writer_fails_the_reader_and_vice_versa() {
     let sender = Fixture::new();
     let (outgoing, feed) = OutgoingSnapshot::with_feed();
     drop((begin(&sender, &feed), feed));
