@@ -1,6 +1,6 @@
 //! Samples the requests of clients, to tell who keeps this node busy, and lists the slow ones.
 //!
-//! Most requests cost only a counter and a random number. All grouping happens when somebody asks.
+//! No request allocates here. All formatting and grouping happens when somebody asks.
 
 mod summary;
 
@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use arrayvec::{ArrayString, ArrayVec};
 use parking_lot::Mutex;
 use rkv_api::cluster::activity::{Activity, SlowRequest};
 use rkv_types::clock;
@@ -45,13 +45,10 @@ pub(crate) fn is_traffic(route: &str) -> bool {
     !OBSERVING.iter().any(|path| route.starts_with(path))
 }
 
-/// A message for the store, with the function that finds its first key.
-pub(crate) type Message = (Bytes, fn(Bytes) -> Option<Vec<u8>>);
-
 /// The details that handlers add to a request.
 #[derive(Default)]
 pub(crate) struct Notes {
-    message: RefCell<Option<Message>>,
+    key: RefCell<ArrayVec<u8, TEXT_BYTES>>,
     calls: Cell<usize>,
 }
 
@@ -59,9 +56,13 @@ tokio::task_local! {
     pub(crate) static NOTES: Notes;
 }
 
-/// Notes a message for the store. Of several, the last one counts.
-pub(crate) fn note_message(message: Message) {
-    let _ = NOTES.try_with(|notes| notes.message.replace(Some(message)));
+/// Notes the first key of a message for the store, which is empty if the message has none. The last message counts.
+pub(crate) fn note_key(key: &[u8]) {
+    let _ = NOTES.try_with(|notes| {
+        let mut noted = notes.key.borrow_mut();
+        noted.clear();
+        noted.try_extend_from_slice(&key[..key.len().min(TEXT_BYTES)])
+    });
 }
 
 /// Notes the number of calls in a batch.
@@ -84,30 +85,65 @@ pub(crate) struct Ended<'a> {
 
 #[derive(Debug, Clone)]
 struct Sample {
-    /// The user and the address, without the port.
-    caller: String,
-    port: u16,
-    route: String,
-    key: Option<Vec<u8>>,
+    /// Empty without a user.
+    user: ArrayString<TEXT_BYTES>,
+    address: SocketAddr,
+    method: &'static str,
+    path: ArrayString<TEXT_BYTES>,
+    /// Empty without a key.
+    key: ArrayVec<u8, TEXT_BYTES>,
     calls: usize,
     elapsed: Duration,
 }
 
 impl Sample {
     fn of(request: &Ended<'_>, elapsed: Duration) -> Self {
-        let cut = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES)].to_owned();
-        let (message, calls) = NOTES
-            .try_with(|notes| (notes.message.take(), notes.calls.get()))
+        let cut = |text: &str| {
+            ArrayString::from(&text[..text.floor_char_boundary(TEXT_BYTES)]).unwrap_or_default()
+        };
+        let (key, calls) = NOTES
+            .try_with(|notes| (notes.key.take(), notes.calls.get()))
             .unwrap_or_default();
-        let key = message.and_then(|(bytes, first_key)| first_key(bytes));
-        let user = request.user.map(|user| cut(user) + "@").unwrap_or_default();
         Self {
-            caller: format!("{user}{}", request.address.ip().to_canonical()),
-            port: request.address.port(),
-            route: format!("{} {}", request.method, cut(request.path)),
-            key: key.map(|key| key[..key.len().min(TEXT_BYTES)].to_vec()),
+            user: cut(request.user.unwrap_or_default()),
+            address: request.address,
+            method: request.method,
+            path: cut(request.path),
+            key,
             calls: calls.max(1),
             elapsed,
+        }
+    }
+
+    /// The user and the address, without the port.
+    fn caller(&self) -> String {
+        let separator = if self.user.is_empty() { "" } else { "@" };
+        let address = self.address.ip().to_canonical();
+        format!("{}{separator}{address}", self.user)
+    }
+
+    fn route(&self) -> String {
+        format!("{} {}", self.method, self.path)
+    }
+}
+
+#[derive(Debug, Clone)]
+struct Slow {
+    sample: Sample,
+    time_ms: u64,
+    status: u16,
+}
+
+impl From<&Slow> for SlowRequest {
+    fn from(slow: &Slow) -> Self {
+        let sample = &slow.sample;
+        Self {
+            time_ms: slow.time_ms,
+            elapsed_ms: sample.elapsed.as_millis() as u64,
+            caller: summary::with_port(&sample.caller(), sample.address.port()),
+            route: sample.route(),
+            key: (!sample.key.is_empty()).then(|| String::from_utf8_lossy(&sample.key).into()),
+            status: slow.status,
         }
     }
 }
@@ -135,7 +171,7 @@ struct Records {
     /// The earlier window, and the present one.
     windows: [Window; 2],
     /// Newest first.
-    slow: VecDeque<SlowRequest>,
+    slow: VecDeque<Slow>,
 }
 
 impl Records {
@@ -166,51 +202,37 @@ impl Default for Sampler {
 impl Sampler {
     /// Counts a request. Must be called within the request's [`NOTES`].
     pub(crate) fn add(&self, request: &Ended<'_>, now: Instant) {
-        let elapsed = now - request.started;
-        let (place, is_slow) = {
-            let mut records = self.0.lock();
-            records.advance(now);
-            let window = &mut records.windows[1];
-            window.requests += 1;
-            let place = if window.requests <= SAMPLES {
-                0
-            } else {
-                fastrand::usize(..window.requests)
-            };
-            (place, elapsed >= SLOW && !request.may_wait)
+        let elapsed = if request.may_wait {
+            Duration::ZERO
+        } else {
+            now - request.started
         };
-        if place >= SAMPLES && !is_slow {
+        let mut records = self.0.lock();
+        records.advance(now);
+        let Records { windows, slow } = &mut *records;
+        let window = &mut windows[1];
+        window.requests += 1;
+        let place = if window.samples.len() < SAMPLES {
+            window.samples.len()
+        } else {
+            fastrand::usize(..window.requests)
+        };
+        if place >= SAMPLES && elapsed < SLOW {
             return;
         }
-        // Without the lock, because this decodes a message.
-        let sample = Sample::of(
-            request,
-            if request.may_wait {
-                Duration::ZERO
-            } else {
-                elapsed
-            },
-        );
-        let mut records = self.0.lock();
-        if is_slow {
-            records.slow.truncate(MAX_SLOW - 1);
-            records.slow.push_front(SlowRequest {
+        let sample = Sample::of(request, elapsed);
+        if elapsed >= SLOW {
+            slow.truncate(MAX_SLOW - 1);
+            slow.push_front(Slow {
+                sample: sample.clone(),
                 time_ms: clock::now_ms(),
-                elapsed_ms: elapsed.as_millis() as u64,
-                caller: summary::with_port(&sample.caller, sample.port),
-                route: sample.route.clone(),
-                key: sample
-                    .key
-                    .as_deref()
-                    .map(|key| String::from_utf8_lossy(key).into_owned()),
                 status: request.status,
             });
         }
-        let samples = &mut records.windows[1].samples;
-        if samples.len() < SAMPLES {
-            samples.push(sample);
-        } else if let Some(replaced) = samples.get_mut(place) {
+        if let Some(replaced) = window.samples.get_mut(place) {
             *replaced = sample;
+        } else if place < SAMPLES {
+            window.samples.push(sample);
         }
     }
 
@@ -219,10 +241,7 @@ impl Sampler {
         let (windows, slow) = {
             let mut records = self.0.lock();
             records.advance(now);
-            (
-                records.windows.clone(),
-                records.slow.iter().cloned().collect(),
-            )
+            (records.windows.clone(), records.slow.clone())
         };
         let seconds = (now - windows[0].began).as_secs_f64().max(1.0);
         let weighted = windows.iter().flat_map(|window| {
@@ -234,7 +253,7 @@ impl Sampler {
             })
         });
         Activity {
-            slow,
+            slow: slow.iter().map(SlowRequest::from).collect(),
             ..summary::of(weighted.collect())
         }
     }
@@ -255,7 +274,7 @@ mod tests {
             may_wait: false,
         };
         NOTES.sync_scope(Notes::default(), || {
-            note_message((key.into(), |bytes| Some(bytes.to_vec())));
+            note_key(key.as_bytes());
             sampler.add(&request, started + elapsed);
         });
     }
@@ -297,6 +316,18 @@ mod tests {
         );
         assert_eq!((report.median_us, report.slow.len()), (2_000, 0));
         assert_eq!(sampler.report(start + Duration::from_secs(60)).callers, []);
+    }
+
+    #[test]
+    fn an_even_flood_of_several_folders_is_reported_for_their_parent() {
+        let (sampler, start) = (Sampler::default(), Instant::now());
+        for (number, team) in (0..700).zip(('a'..='g').cycle()) {
+            let key = format!("/registry/events/{team}team/pod-{number}");
+            send(&sampler, 5, key, start, Duration::ZERO);
+        }
+        let prefixes = sampler.report(start).prefixes;
+        let names: Vec<_> = prefixes.iter().map(|row| &*row.name).collect();
+        assert_eq!(names, ["/registry/events/"]);
     }
 
     #[test]

@@ -12,6 +12,9 @@ const MAX_ROWS: usize = 10;
 /// A prefix below the first level gets a row of its own from this share of all calls on.
 const OWN_ROW_SHARE: f64 = 0.1;
 
+/// If more prefixes of one folder have that share, their sum says more than their rows. Only a quarter of the folder then gets a row.
+const MAX_SIBLINGS: usize = 3;
+
 /// A sample, and the rate of the requests that it stands for.
 #[derive(Clone, Copy)]
 pub(super) struct Weighted<'a> {
@@ -57,10 +60,10 @@ pub(super) fn with_port(caller: &str, port: u16) -> String {
 
 /// The caller of most calls, with the port if one connection has most of that caller's.
 fn main_caller(group: &[Weighted<'_>]) -> Option<String> {
-    let (caller, calls) = majority(group, |sample| &sample.caller)?;
+    let (caller, calls) = majority(group, Sample::caller)?;
     Some(with_port(
-        caller,
-        majority(&calls, |sample| sample.port).map_or(0, |(port, _)| port),
+        &caller,
+        majority(&calls, |sample| sample.address.port()).map_or(0, |(port, _)| port),
     ))
 }
 
@@ -84,13 +87,20 @@ fn add_prefixes<'a>(
     rows: &mut Vec<(String, Group<'a>)>,
 ) -> Group<'a> {
     let mut remaining = Vec::new();
-    for (prefix, mut group) in grouped(all, |sample| {
-        next_prefix(sample.key.as_deref().unwrap_or_default(), length)
-    }) {
-        if prefix.len() > length && rate(&group) >= least {
+    let groups = grouped(all, |sample| next_prefix(&sample.key, length));
+    let busy = groups.values().filter(|group| rate(group) >= least);
+    let least_here = if length > 0 && busy.count() > MAX_SIBLINGS {
+        rate(all) / 4.0
+    } else {
+        least
+    };
+    for (prefix, mut group) in groups {
+        let is_busy = prefix.len() > length && rate(&group) >= least_here;
+        if is_busy {
             group = add_prefixes(&group, prefix.len(), least, rows);
         }
-        if prefix.len() > length && !group.is_empty() && (length == 0 || rate(&group) >= least) {
+        let is_first_level = length == 0 && !prefix.is_empty();
+        if !group.is_empty() && (is_first_level || is_busy && rate(&group) >= least) {
             rows.push((String::from_utf8_lossy(prefix).into_owned(), group));
         } else {
             remaining.append(&mut group);
@@ -112,7 +122,7 @@ fn main_target(group: &[Weighted<'_>]) -> Option<String> {
         .find(|(_, part)| rate(part) > rate(group) / 2.0);
     prefix
         .map(|(prefix, _)| prefix)
-        .or_else(|| Some(majority(group, |sample| &sample.route)?.0.clone()))
+        .or_else(|| Some(majority(group, Sample::route)?.0))
 }
 
 fn busiest(
@@ -135,12 +145,12 @@ fn callers<'a>(all: &[Weighted<'a>]) -> Vec<(String, Group<'a>)> {
         rate(all) * OWN_ROW_SHARE,
         BTreeMap::<String, Group<'a>>::new(),
     );
-    for (caller, calls) in grouped(all, |sample| &sample.caller) {
+    for (caller, calls) in grouped(all, Sample::caller) {
         let of_caller = rate(&calls);
-        for (port, mut calls) in grouped(&calls, |sample| sample.port) {
+        for (port, mut calls) in grouped(&calls, |sample| sample.address.port()) {
             let stands_out =
                 calls.len() > 1 && (rate(&calls) >= least || rate(&calls) > of_caller / 2.0);
-            rows.entry(with_port(caller, if stands_out { port } else { 0 }))
+            rows.entry(with_port(&caller, if stands_out { port } else { 0 }))
                 .or_default()
                 .append(&mut calls);
         }
@@ -161,7 +171,7 @@ pub(super) fn of(mut all: Group<'_>) -> Activity {
             .or(all.last())
             .map_or(0, |one| one.sample.elapsed.as_micros() as u64)
     };
-    let routes = grouped(&all, |sample| sample.route.clone());
+    let routes = grouped(&all, Sample::route);
     Activity {
         calls_per_second: rate(&all),
         median_us: percentile_us(0.5),

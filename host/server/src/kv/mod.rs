@@ -7,6 +7,7 @@ mod batch;
 mod browse;
 mod changes;
 mod error;
+mod first_key;
 mod gather;
 mod gathering;
 mod guard;
@@ -234,10 +235,8 @@ impl Service {
 
 fn encode(kind: command::Kind, client: ClientCommand) -> ClientCommand {
     let is_small = !sizes::can_grow(&kind);
+    activity::note_key(first_key::of_command(&kind));
     let bytes = Bytes::from(Command::from(kind).encode_to_vec());
-    activity::note_message((bytes.clone(), |bytes| {
-        Rights::of_command(&Command::decode(bytes).ok()?.kind?).first_key()
-    }));
     ClientCommand {
         is_small,
         bytes,
@@ -247,11 +246,8 @@ fn encode(kind: command::Kind, client: ClientCommand) -> ClientCommand {
 }
 
 fn encode_query(query: &Query) -> Bytes {
-    let bytes = Bytes::from(query.encode_to_vec());
-    activity::note_message((bytes.clone(), |bytes| {
-        Rights::of_query(&Query::decode(bytes).ok()?.kind?).first_key()
-    }));
-    bytes
+    activity::note_key(query.kind.as_ref().map_or(&[], first_key::of_query));
+    Bytes::from(query.encode_to_vec())
 }
 
 /// The store's reply to a command.

@@ -79,11 +79,6 @@ impl Rights {
         });
     }
 
-    /// `None` also for the range of all keys, which has no prefix.
-    pub(super) fn first_key(self) -> Option<Vec<u8>> {
-        Some(self.keys.into_iter().next()?.key).filter(|key| key != &[0])
-    }
-
     fn read(&mut self, range: &RangeRequest) {
         self.range(Access::Read, &range.key, &range.range_end);
     }
