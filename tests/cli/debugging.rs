@@ -61,6 +61,43 @@ async fn replaying_a_failure_gives_the_same_output_on_every_node_and_after_write
 }
 
 #[tokio::test]
+async fn replays_show_what_a_failed_rule_and_a_failed_timer_have_read() {
+    let cluster = Cluster::start(1).await;
+    let reads =
+        r#"{ data.get("w/old"); data.get("w/b"); data.keys("x/"); throw new Error("thrown"); }"#;
+    let reading = rules::WILD.replace(r#"throw new Error("thrown");"#, reads);
+    cluster.write_file("wild.ts", &reading);
+    cluster.write_file("alarm.ts", include_str!("../guests/alarm.ts"));
+    let told = script(
+        &cluster,
+        r#"replay() {
+               for attempt in {1..300}; do
+                   index=$(rkv machine failures $1 2>&1 | grep -oP -- '--index \K\d+') && break
+                   sleep 0.1
+               done
+               fails rkv machine replay $1 --index $index
+           }
+           rkv rule add wild wild.ts --prefix w/; rkv put w/old 7; fails rkv put w/a throw; rkv put w/b 1; rkv put w/old 8
+           replay main; fails rkv machine failures wild; fails rkv machine export main
+           rkv machine add alarm alarm.ts --unchecked; rkv machine call alarm set '{"name":"early"}'
+           replay alarm"#,
+    )
+    .await;
+    assert_contains!(
+        told,
+        "read    (private) count = 1",
+        "read    w/old = 7",
+        "read    x/ ..",
+        "write   (private) count (undone)",
+        "`wild` is a rule",
+        "`rkv export`",
+        r#"read    alarms ["early"] = {"name":"early""#,
+        "Error: cannot ring early"
+    );
+    assert!(!told.contains("w/b = "), "{told}");
+}
+
+#[tokio::test]
 async fn only_root_can_see_the_inputs_and_keys_of_failed_calls() {
     let cluster = Cluster::start(1).await;
     cluster.write_file("wild.ts", rules::WILD);

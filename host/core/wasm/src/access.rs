@@ -7,7 +7,7 @@ use rkv_map::{Count, Data, Map, MapError, Span};
 use rkv_types::{Limits, TrapKind};
 
 use crate::limits::MAX_RESPONSE_BYTES;
-use crate::rule::Reports;
+use crate::rule::{Reports, Touches};
 use crate::trace::{Reads, Written};
 
 // The constants of this file decide results. Other values need a new log version.
@@ -95,6 +95,8 @@ pub struct Access {
     pub written: Written,
     /// The changes of a store's keys that rules want to see.
     pub reports: Reports,
+    /// The reads and writes of rules.
+    pub touches: Touches,
     call: Call,
     /// `None` in a call that must not write.
     budget: Option<Budget>,
@@ -112,6 +114,7 @@ impl Access {
             reads: None,
             written: Written::default(),
             reports: Reports::default(),
+            touches: Touches::default(),
             call: Call::Read,
             budget: None,
             stop: None,

@@ -45,7 +45,10 @@ pub use module::{MAX_MODULE_BYTES, Module};
 pub use precompiled::Precompiled;
 pub use probation::offer_compiler;
 pub use refusal::ModuleError;
-pub use rule::{Cause, Change, Report, Reports, RuleInstance, Scope, Traits, Version, Window};
+pub use rule::{
+    Cause, Change, Report, Reports, RuleInstance, Scope, Touch, TouchKind, Touches, Traits,
+    Version, Window,
+};
 pub use settings::WASMTIME_VERSION;
 pub use stack::is_frame;
 pub use stored::{Called, Halt, Lent, STORED_INTERFACE, StoredInstance, Transferring};

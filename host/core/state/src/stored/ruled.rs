@@ -1,6 +1,6 @@
 //! Lends a store to its [rules](crate::key_rules).
 
-use rkv_wasm::{Cause, Context, Scope};
+use rkv_wasm::{Cause, Context, Scope, Touches};
 
 use super::{Done, Stored};
 use crate::key_rules::{KeyRule, Lent, Progress, RuleSet, Scanned};
@@ -22,6 +22,12 @@ impl Stored {
     /// The progress of each rule, by its name.
     pub fn rule_progress(&self) -> impl Iterator<Item = (&str, &Progress)> {
         self.rules.progress()
+    }
+
+    /// The record of what the rules read and write. `None` without a rule.
+    pub fn rule_touches(&mut self) -> Option<&mut Touches> {
+        let has_rules = self.rule_progress().next().is_some();
+        has_rules.then(|| &mut self.access().touches)
     }
 
     /// Passes the next existing keys to the first rule, outside of the log. For a copy of the store.

@@ -1,10 +1,11 @@
-//! The pairs that one call of a stored machine reads and writes.
+//! The pairs that one call of a stored machine reads and writes. For a store with rules, these are the pairs that the rules access.
 
-use rkv_api::machines::failures::{ReadPair, Replay, WrittenPair};
+use rkv_api::machines::failures::{Ending, ReadPair, Replay, WrittenPair};
 use rkv_map::{Span, View};
 use rkv_schema::Service;
 use rkv_state::{StateError, Stored};
 use rkv_types::Description;
+use rkv_wasm::{Touch, TouchKind};
 
 use crate::excerpt::{excerpt, long_excerpt};
 
@@ -12,13 +13,31 @@ use crate::excerpt::{excerpt, long_excerpt};
 pub(super) const MAX_LISTED: usize = 200;
 const MAX_SCANNED: usize = 20;
 
-/// The name of a key of the store, or of a private pair of a rule. The SDK's `stored/layout.rs` describes these keys.
-fn name_in_store(key: &[u8]) -> Option<String> {
-    match key {
-        [b'k', name @ ..] => Some(excerpt(name)),
-        // Two numbers of 8 bytes identify the rule.
-        [0xff, b'p', rest @ ..] => Some(format!("(private) {}", excerpt(rest.get(16..)?))),
-        _ => None,
+fn add_touches(touches: &[Touch], replay: &mut Replay) {
+    replay.more |= touches.len() > MAX_LISTED;
+    for touch in touches.iter().take(MAX_LISTED) {
+        let mark = if touch.is_private { "(private) " } else { "" };
+        let key = format!("{mark}{}", excerpt(&touch.key));
+        let value = touch.value.as_deref().map(long_excerpt);
+        match &touch.kind {
+            TouchKind::Read => replay.reads.push(ReadPair { key, value }),
+            TouchKind::EmptyScan => {
+                let key = format!("{key} ..");
+                replay.reads.push(ReadPair { key, value });
+            }
+            TouchKind::Write(new) => {
+                let new = if replay.ending == Ending::Succeeded {
+                    new.as_deref().map(long_excerpt)
+                } else {
+                    value.clone()
+                };
+                replay.writes.push(WrittenPair {
+                    key,
+                    old: value,
+                    new,
+                });
+            }
+        }
     }
 }
 
@@ -29,6 +48,9 @@ impl Accesses {
     pub(super) fn begin(stored: &mut Stored) -> Self {
         stored.trace_reads();
         stored.written().take();
+        if let Some(touches) = stored.rule_touches() {
+            touches.begin();
+        }
         Self(stored.map().view())
     }
 
@@ -39,23 +61,20 @@ impl Accesses {
         module: &Description,
         replay: &mut Replay,
     ) -> Result<(), StateError> {
+        if let Some(touches) = stored.rule_touches() {
+            add_touches(&touches.take(), replay);
+            return Ok(());
+        }
         let service = module
             .speaks(rkv_schema::PROTOCOL)
             .then(|| Service::open(self.0.clone()).ok())
             .flatten();
-        let is_store = module.speaks(rkv_kv_api::PROTOCOL);
-        let name = |key: &[u8]| match (&service, name_in_store(key).filter(|_| is_store)) {
-            (Some(service), _) => excerpt(service.describe_key(key).as_bytes()),
-            (None, name) => name.unwrap_or_else(|| excerpt(key)),
+        let name = |key: &[u8]| match &service {
+            Some(service) => excerpt(service.describe_key(key).as_bytes()),
+            None => excerpt(key),
         };
-        // The catalog of a service and the history of a store say nothing about the author's code.
-        let is_shown = |key: &[u8]| {
-            if is_store {
-                name_in_store(key).is_some()
-            } else {
-                service.is_none() || rkv_schema::is_row_or_entry(key)
-            }
-        };
+        // The catalog of a service says nothing about the author's code.
+        let is_shown = |key: &[u8]| service.is_none() || rkv_schema::is_row_or_entry(key);
         for (start, end) in stored.take_reads() {
             let (mut found, mut scanned) = (Vec::new(), 0);
             self.0.scan(

@@ -4,6 +4,7 @@
 
 mod reports;
 mod scope;
+mod touches;
 
 use std::fmt;
 
@@ -15,6 +16,7 @@ pub(crate) use reports::add_changes;
 pub use reports::{Report, Reports};
 pub(crate) use scope::add_state;
 pub use scope::{Scope, Window};
+pub use touches::{Touch, TouchKind, Touches};
 
 use crate::bindings::{StartError, StoreData, Surroundings, start};
 use crate::stored::{Called, Exports, Halt, Refusable, interface, start_script};

@@ -9,6 +9,7 @@ use rkv_types::TrapKind;
 use wasmtime::Trap;
 use wasmtime::component::Linker;
 
+use super::touches::{TouchKind, cut};
 use crate::Context;
 use crate::access::{Access, READ_FUEL, Stop, WRITE_FUEL};
 use crate::bindings::StoreData;
@@ -16,7 +17,7 @@ use crate::stored::{Caller, Halt, Keys, Page, StoredInstance, interface};
 use crate::trap::Denied;
 
 const KEYS: u8 = b'k';
-const PAIRS: u8 = b'p';
+pub(super) const PAIRS: u8 = b'p';
 
 const MAX_PAGE_PAIRS: u32 = 1_000;
 const MAX_PAGE_BYTES: u32 = 1 << 20;
@@ -189,8 +190,8 @@ impl Scope {
         }
     }
 
-    fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> Served<()> {
-        let key = self.in_map(key.strip_prefix(&[PAIRS]).ok_or(UNSUPPORTED)?);
+    fn write(&mut self, name: &[u8], value: Option<&[u8]>) -> Served<()> {
+        let key = self.in_map(name.strip_prefix(&[PAIRS]).ok_or(UNSUPPORTED)?);
         let size = |value: Option<&[u8]>| {
             value.map_or(0, |value| PAIR_BYTES + (key.len() + value.len()) as u64)
         };
@@ -204,6 +205,8 @@ impl Scope {
         }
         self.access().map.set(&key, value)?;
         self.window.used_bytes = used_bytes;
+        let touches = &mut self.access().touches;
+        touches.add(name, old.as_deref(), || TouchKind::Write(value.map(cut)));
         let fuel = WRITE_FUEL + key.len() as u64 + old_size + new_size;
         if let Some((_, old_values)) = &mut self.tentative {
             old_values.push((key, old));
@@ -328,7 +331,12 @@ fn serve<T>(
 pub(crate) fn add_state(linker: &mut Linker<StoreData>) -> wasmtime::Result<()> {
     let mut state = linker.instance(&interface("state"))?;
     state.func_wrap("get", |store, (key,): (Vec<u8>,)| {
-        serve(store, |scope| scope.get(&key)).map(|value| (value,))
+        serve(store, |scope| {
+            let (value, fuel) = scope.get(&key)?;
+            let touches = &mut scope.access().touches;
+            touches.add(&key, value.as_deref(), || TouchKind::Read);
+            Ok(((value,), fuel))
+        })
     })?;
     state.func_wrap("set", |store, (key, value): (Vec<u8>, Vec<u8>)| {
         serve(store, |scope| scope.write(&key, Some(&value)))
@@ -340,9 +348,16 @@ pub(crate) fn add_state(linker: &mut Linker<StoreData>) -> wasmtime::Result<()> 
         "scan",
         |store, (keys, backwards, max_pairs, max_bytes): (Keys, bool, u32, u32)| {
             serve(store, |scope| {
-                scope.scan(&keys, backwards, max_pairs, max_bytes)
+                let (page, fuel) = scope.scan(&keys, backwards, max_pairs, max_bytes)?;
+                let touches = &mut scope.access().touches;
+                if page.pairs.is_empty() {
+                    touches.add(&keys.start, None, || TouchKind::EmptyScan);
+                }
+                for (key, value) in &page.pairs {
+                    touches.add(key, Some(&value[..]), || TouchKind::Read);
+                }
+                Ok(((page,), fuel))
             })
-            .map(|page| (page,))
         },
     )?;
     for name in ["count", "usage", "wake-at"] {
