@@ -118,8 +118,9 @@ async fn an_invalid_rule_is_refused_with_its_cause_and_changes_nothing() {
             r#"add b json-schema --prefix b/ --set 'schema={"type":7}'"#,
             "the schema is invalid",
         ),
-        (&format!("add b {ledger} --prefix b/"), "no rule"),
+        (&format!("add b {ledger} --prefix b/"), "not a rule"),
         ("add b write-once --prefix 'b/*'", "leave out the `*`"),
+        ("add b write-once --prefix 'b/*/c'", "no wildcards"),
         ("rollback a", "no previous version"),
     ] {
         assert_contains!(
@@ -160,6 +161,19 @@ async fn a_json_schema_rule_in_warn_mode_accepts_writes_and_lists_violations() {
         "message\tfirst try",
         "rule c: c/more is not JSON"
     );
+}
+
+#[tokio::test]
+async fn a_version_that_throws_on_an_existing_key_does_not_replace_the_rule() {
+    let cluster = Cluster::start(1).await;
+    cluster.write_file("wild.ts", WILD);
+    let told = script(
+        &cluster,
+        "rkv put a/old throw; rkv rule add a write-once --prefix a/
+         fails rkv rule set a --module wild.ts; rkv rule ls",
+    )
+    .await;
+    assert_contains!(told, "nothing was changed", "wild.ts:11", "a/\twrite-once");
 }
 
 #[tokio::test]

@@ -138,6 +138,12 @@ fn report(output: Output, name: &str, done: &RuleOutcome) -> std::io::Result<()>
             "the rule would refuse {count} of {checked} existing keys that were tried. They stay: `rkv rule violations {name}` lists them"
         ));
     }
+    if let Some(found) = done.dry_run.as_ref().filter(|found| !found.complete) {
+        warn(&format!(
+            "only the first {} existing keys were tried: `rkv rule violations {name}` tries all",
+            found.checked
+        ));
+    }
     if !done.changed {
         warn("nothing was changed, because the rule is as requested already");
     }
@@ -179,7 +185,8 @@ async fn violations(
             bail!("the other keys were not checked, because the rule has failed {failure}")
         }
         None if !complete => bail!(
-            "the other keys were not checked in time: add the rule with --warn for a longer prefix, and list its violations"
+            "the other keys were not checked in time: to check fewer keys at once, add the rule with --warn for a longer prefix, and \
+             list the violations of that rule"
         ),
         None if count > 0 => Ok(Outcome::NotMet),
         None => Ok(Outcome::Done),

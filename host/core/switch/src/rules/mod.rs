@@ -6,6 +6,7 @@ mod plan;
 use std::time::{Duration, Instant};
 
 use rkv_api::rules::{Rule as RuleInfo, RuleOutcome, Violations};
+use rkv_kv_api::RULE_FAILED;
 use rkv_machine::RuleProgress;
 use rkv_trial::{Survey, start_rule};
 use rkv_types::settings::Edits;
@@ -112,10 +113,10 @@ pub enum RuleError {
         "the name of a rule has 1 to 64 letters, digits, `-`, `_` and `.`, and begins with a letter or digit"
     )]
     Name,
-    #[error("a prefix has at most {0} bytes")]
+    #[error("the prefix is too long: a prefix has at most {0} bytes")]
     LongPrefix(usize),
     #[error(
-        "a prefix needs no `*`, and a rule for `{0}` would miss the keys that you mean: leave out the `*`"
+        "a prefix has no wildcards, so a rule for `{0}` would miss the keys that you mean: leave out the `*`, and add one rule for each prefix"
     )]
     Star(String),
     #[error(
@@ -147,14 +148,16 @@ pub enum RuleError {
          Build a store of your own again with the SDK of `rkv module new --store`, and ship it"
     )]
     OldStore,
-    #[error("module {0} is a state machine, and no rule: a script needs `export default rule(..)`")]
+    #[error("module {0} is a state machine, not a rule: a script needs `export default rule(..)`")]
     NoRule(ModuleId),
-    #[error("nothing was changed, because the rule does not start: {0}")]
+    #[error("nothing was changed, because the rule failed to initialize: {0}")]
     DoesNotStart(String),
-    #[error("nothing was changed, because the rule fails on the existing keys, {0}")]
+    #[error(
+        "nothing was changed, because the rule fails on the existing keys, {0}. Correct the rule, or skip this trial with --untried (check=false)"
+    )]
     Traps(String),
     #[error(
-        "this node is listing the violations of {0} rules: try again later, or ask another node"
+        "this node is already listing the violations of {0} rules, which is the limit: try again later, or ask another node"
     )]
     Busy(usize),
 }
@@ -321,7 +324,14 @@ impl Target<'_> {
             max_listed: TRIAL_LISTED,
         };
         let found = survey.run(self.handle, new.clone()).await?;
-        match found.failure {
+        let mut listed = found.keys.iter();
+        let thrown = listed.find(|violation| violation.code == RULE_FAILED);
+        let thrown = thrown.map(|violation| {
+            let key = Vec::from(violation.key.clone());
+            let key = String::from_utf8_lossy(&key);
+            format!("at the key {key:.200}: {}", violation.message)
+        });
+        match found.failure.clone().or(thrown) {
             Some(failure) => Err(RuleError::Traps(failure).into()),
             None => Ok(Some(found)),
         }

@@ -123,7 +123,7 @@ fn place(live: Option<&Rule>, prefix: &str, request: &RuleRequest) -> Result<Rul
     if prefix.len() > MAX_PREFIX_BYTES {
         return Err(RuleError::LongPrefix(MAX_PREFIX_BYTES));
     }
-    if prefix.ends_with('*') {
+    if prefix.contains('*') {
         return Err(RuleError::Star(prefix.to_owned()));
     }
     let scope = request
