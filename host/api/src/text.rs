@@ -44,7 +44,26 @@ pub fn encode_printable(bytes: &[u8]) -> (Option<String>, Option<String>) {
     }
 }
 
-/// The bytes in a pair of fields.
+/// The bytes that a user has given in the field `name` or in `{name}_base64`. `None` if both are absent.
+///
+/// # Errors
+/// If both fields are given, or the second is not base64.
+pub fn decode_input(
+    name: &str,
+    text: Option<String>,
+    base64: Option<String>,
+) -> Result<Option<Vec<u8>>, String> {
+    match (text, base64) {
+        (text, None) => Ok(text.map(String::into_bytes)),
+        (None, Some(base64)) => BASE64_STANDARD
+            .decode(base64)
+            .map(Some)
+            .map_err(|error| format!("`{name}_base64` is not base64: {error}")),
+        (Some(_), Some(_)) => Err(format!("give `{name}` or `{name}_base64`, not both")),
+    }
+}
+
+/// The bytes in a pair of fields that a node has written.
 pub fn decode(text: Option<String>, base64: Option<String>) -> Vec<u8> {
     let decoded = || BASE64_STANDARD.decode(base64?).ok();
     text.map(String::into_bytes)

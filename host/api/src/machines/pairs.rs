@@ -1,6 +1,5 @@
 //! The raw pairs of a stored machine: exports, and changes by an operator.
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -88,31 +87,13 @@ impl PairEdit {
     ///
     /// # Errors
     /// If a field is missing, is given twice, or is not base64.
-    pub fn into_pair(self) -> Result<(Vec<u8>, Option<Vec<u8>>), &'static str> {
-        let key =
-            exact_bytes(self.key, self.key_base64)?.ok_or("a pair needs `key` or `key_base64`")?;
-        match exact_bytes(self.value, self.value_base64)? {
+    pub fn into_pair(self) -> Result<(Vec<u8>, Option<Vec<u8>>), String> {
+        let key = text::decode_input("key", self.key, self.key_base64)?;
+        let key = key.ok_or("a pair needs `key` or `key_base64`")?;
+        match text::decode_input("value", self.value, self.value_base64)? {
             value if value.is_none() == self.delete => Ok((key, value)),
-            _ => Err("a pair needs one of `value`, `value_base64` and `delete`"),
+            _ => Err("a pair needs one of `value`, `value_base64` and `delete`".to_owned()),
         }
-    }
-}
-
-/// The bytes in a pair of fields, if one of them is given.
-///
-/// # Errors
-/// If both are given, or the second is not base64.
-pub fn exact_bytes(
-    text: Option<String>,
-    base64: Option<String>,
-) -> Result<Option<Vec<u8>>, &'static str> {
-    match (text, base64) {
-        (text, None) => Ok(text.map(String::into_bytes)),
-        (None, Some(base64)) => BASE64_STANDARD
-            .decode(base64)
-            .map(Some)
-            .or(Err("a field that ends in `_base64` is not base64")),
-        (Some(_), Some(_)) => Err("a key or a value is given both as text and as base64"),
     }
 }
 

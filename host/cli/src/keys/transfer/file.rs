@@ -110,7 +110,9 @@ impl Reader {
                     .take::<String>(name)?
                     .is_some_and(|value| value != "default")
                 {
-                    bail!("rkv has no {name}s: make it a part of the key, or remove the field");
+                    bail!(
+                        "rkv has no {name}s: put the value of this field into the key, or remove the field"
+                    );
                 }
             }
             fields.finish(&[])?;
@@ -181,7 +183,7 @@ impl Reader {
         }
         if let Some(place) = self.keys_only {
             bail!(
-                "{place}: no key has a value, as after `etcdctl get --keys-only`. If all are empty, add \"value\":\"\" to one"
+                "{place}: no key has a value, as after `etcdctl get --keys-only`. If all values really are empty, add \"value\":\"\" to one record"
             );
         }
         Ok(self.records)
@@ -202,11 +204,8 @@ fn looks_like_base64(key: Option<&[u8]>, value: Option<&[u8]>) -> bool {
 }
 
 fn text_or_base64(fields: &mut Fields<'_>, name: &str) -> anyhow::Result<Option<Vec<u8>>> {
-    let text = fields.take::<String>(name)?.map(String::into_bytes);
-    match (text, base64(fields, &format!("{name}_base64"))?) {
-        (Some(_), Some(_)) => bail!("there are both `{name}` and `{name}_base64`"),
-        (text, bytes) => Ok(text.or(bytes)),
-    }
+    let (text, base64) = (fields.take(name)?, fields.take(&format!("{name}_base64"))?);
+    rkv_api::text::decode_input(name, text, base64).map_err(anyhow::Error::msg)
 }
 
 /// A field that is text in some files and a number in others.

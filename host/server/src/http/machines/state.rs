@@ -6,9 +6,10 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::StatusCode;
 use prost::Message;
-use rkv_api::machines::pairs::{EditedPairs, PairEdit, PairEdits, exact_bytes};
+use rkv_api::machines::pairs::{EditedPairs, PairEdit, PairEdits};
 use rkv_api::machines::{Pair, PairPage};
 use rkv_api::text::Value;
+use rkv_api::text::decode_input;
 use rkv_raft::{ClientCommand, Edit, Edits, RaftMachine};
 use rkv_trial::RawPairs;
 
@@ -99,10 +100,10 @@ pub(crate) async fn edit(
         let expected = pair
             .expect
             .take()
-            .map(|old| exact_bytes(old.value, old.value_base64))
+            .map(|old| decode_input("value", old.value, old.value_base64))
             .transpose()?;
         let (key, value) = pair.into_pair()?;
-        Ok::<_, &str>(Edit {
+        Ok::<_, String>(Edit {
             key,
             value,
             is_conditional: expected.is_some(),
@@ -149,7 +150,7 @@ pub(crate) async fn send_edits(
     }
     machine.commands.expect_edits()?;
     if edits == Edits::default() {
-        return Err(Problem::bad_request("the body has no change"));
+        return Err(Problem::bad_request("the body lists no changes"));
     }
     client.is_small = edits.pairs.iter().all(|edit| edit.value.is_none());
     let count = grant

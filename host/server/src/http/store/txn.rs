@@ -6,6 +6,7 @@ use axum::Json;
 use axum::body::Body;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rkv_api::store::{Comparison, Condition, Put, Step, StepResult, Ttl, Txn, TxnResult};
+use rkv_api::text::decode_input;
 use rkv_kv_api::etcd::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, Operand, Operation, Outcome,
     PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
@@ -162,13 +163,8 @@ pub(crate) fn operation(step: Step) -> Result<Operation, Problem> {
     Ok(match step {
         Step::Put(put) => Operation::Put(put_request(put)?),
         Step::Delete(delete) => {
-            let prefix = match (delete.prefix, delete.prefix_base64) {
-                (prefix, None) => prefix.map(String::into_bytes),
-                (None, Some(prefix)) => Some(bytes(&prefix)?),
-                _ => {
-                    return Err(invalid("a delete has prefix or prefix_base64, not both"));
-                }
-            };
+            let prefix =
+                decode_input("prefix", delete.prefix, delete.prefix_base64).map_err(invalid)?;
             let (key, range_end) = range(delete.key, delete.key_base64, prefix)?;
             Operation::DeleteRange(DeleteRangeRequest {
                 key,
@@ -194,14 +190,8 @@ pub(crate) fn operation(step: Step) -> Result<Operation, Problem> {
 }
 
 fn put_request(put: Put) -> Result<PutRequest, Problem> {
-    let value = match (put.value, put.value_base64) {
-        (Some(value), None) => value.into_bytes(),
-        (None, Some(value)) => bytes(&value)?,
-        _ => {
-            let detail = "a put has either value or value_base64";
-            return Err(invalid(detail));
-        }
-    };
+    let value = decode_input("value", put.value, put.value_base64).map_err(invalid)?;
+    let value = value.ok_or_else(|| invalid("a put has either value or value_base64"))?;
     if put.keep_lease && (put.ttl.is_some() || put.lease.is_some()) {
         return Err(invalid("a put with keep_lease has neither ttl nor lease"));
     }
