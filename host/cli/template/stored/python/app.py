@@ -72,7 +72,7 @@ def set_timer() -> None:
 
 def parse(command: bytes) -> object:
     try:
-        return json.loads(command)
+        return json.loads(command.decode())
     except ValueError:
         return None
 
