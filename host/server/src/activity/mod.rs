@@ -4,7 +4,7 @@
 
 mod summary;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -46,28 +46,56 @@ pub(crate) fn is_traffic(route: &str) -> bool {
 }
 
 /// The details that handlers add to a request.
-#[derive(Default)]
 pub(crate) struct Notes {
-    key: RefCell<ArrayVec<u8, TEXT_BYTES>>,
-    calls: Cell<usize>,
+    /// Empty without a key.
+    key: ArrayVec<u8, TEXT_BYTES>,
+    /// 0 unless the request is a batch.
+    calls: usize,
 }
 
-tokio::task_local! {
-    pub(crate) static NOTES: Notes;
+thread_local! {
+    /// The notes of the present poll. A task-local would be moved in and out at every poll, for about 1 % of a put.
+    static NOTED: RefCell<Notes> = const { RefCell::new(Notes::NONE) };
 }
 
-/// Notes the first key of a message for the store, which is empty if the message has none. The last message counts.
+impl Notes {
+    pub(crate) const NONE: Self = Self {
+        key: ArrayVec::new_const(),
+        calls: 0,
+    };
+
+    fn set_key(&mut self, key: &[u8]) {
+        self.key.clear();
+        let _ = self
+            .key
+            .try_extend_from_slice(&key[..key.len().min(TEXT_BYTES)]);
+    }
+
+    /// Polls a handler once, and keeps what it notes. Drops what other tasks of this thread have noted.
+    pub(crate) fn gather<T>(&mut self, poll: impl FnOnce() -> T) -> T {
+        NOTED.with_borrow_mut(|noted| {
+            noted.key.clear();
+            noted.calls = 0;
+        });
+        let polled = poll();
+        NOTED.with_borrow(|noted| {
+            if !noted.key.is_empty() {
+                self.set_key(&noted.key);
+            }
+            self.calls = self.calls.max(noted.calls);
+        });
+        polled
+    }
+}
+
+/// Notes the first key of a message for the store, which is empty if the message has none. A later key replaces this one.
 pub(crate) fn note_key(key: &[u8]) {
-    let _ = NOTES.try_with(|notes| {
-        let mut noted = notes.key.borrow_mut();
-        noted.clear();
-        noted.try_extend_from_slice(&key[..key.len().min(TEXT_BYTES)])
-    });
+    NOTED.with_borrow_mut(|noted| noted.set_key(key));
 }
 
 /// Notes the number of calls in a batch.
 pub(crate) fn note_calls(calls: usize) {
-    let _ = NOTES.try_with(|notes| notes.calls.set(calls));
+    NOTED.with_borrow_mut(|noted| noted.calls = calls);
 }
 
 /// A request that has ended.
@@ -81,6 +109,7 @@ pub(crate) struct Ended<'a> {
     pub(crate) started: Instant,
     /// Whether the request may have waited on purpose, as for a lock.
     pub(crate) may_wait: bool,
+    pub(crate) notes: &'a Notes,
 }
 
 #[derive(Debug, Clone)]
@@ -101,16 +130,13 @@ impl Sample {
         let cut = |text: &str| {
             ArrayString::from(&text[..text.floor_char_boundary(TEXT_BYTES)]).unwrap_or_default()
         };
-        let (key, calls) = NOTES
-            .try_with(|notes| (notes.key.take(), notes.calls.get()))
-            .unwrap_or_default();
         Self {
             user: cut(request.user.unwrap_or_default()),
             address: request.address,
             method: request.method,
             path: cut(request.path),
-            key,
-            calls: calls.max(1),
+            key: ArrayVec::try_from(&request.notes.key[..]).unwrap_or_default(),
+            calls: request.notes.calls.max(1),
             elapsed,
         }
     }
@@ -151,7 +177,7 @@ impl From<&Slow> for SlowRequest {
 /// A uniform sample of the requests of a time (reservoir sampling).
 #[derive(Debug, Clone)]
 struct Window {
-    began: Instant,
+    ends: Instant,
     requests: usize,
     samples: Vec<Sample>,
 }
@@ -159,7 +185,7 @@ struct Window {
 impl Window {
     fn from(began: Instant) -> Self {
         Self {
-            began,
+            ends: began + WINDOW,
             requests: 0,
             samples: Vec::new(),
         }
@@ -176,11 +202,14 @@ struct Records {
 
 impl Records {
     fn advance(&mut self, now: Instant) {
-        let began = self.windows[1].began;
-        if now >= began + 2 * WINDOW {
+        let ends = self.windows[1].ends;
+        if now < ends {
+            return;
+        }
+        if now >= ends + WINDOW {
             self.windows = [Window::from(now), Window::from(now)];
-        } else if now >= began + WINDOW {
-            self.windows[0] = std::mem::replace(&mut self.windows[1], Window::from(began + WINDOW));
+        } else {
+            self.windows[0] = std::mem::replace(&mut self.windows[1], Window::from(ends));
         }
     }
 }
@@ -200,7 +229,7 @@ impl Default for Sampler {
 }
 
 impl Sampler {
-    /// Counts a request. Must be called within the request's [`NOTES`].
+    /// Counts a request.
     pub(crate) fn add(&self, request: &Ended<'_>, now: Instant) {
         let elapsed = if request.may_wait {
             Duration::ZERO
@@ -217,22 +246,18 @@ impl Sampler {
         } else {
             fastrand::usize(..window.requests)
         };
-        if place >= SAMPLES && elapsed < SLOW {
-            return;
-        }
-        let sample = Sample::of(request, elapsed);
         if elapsed >= SLOW {
             slow.truncate(MAX_SLOW - 1);
             slow.push_front(Slow {
-                sample: sample.clone(),
+                sample: Sample::of(request, elapsed),
                 time_ms: clock::now_ms(),
                 status: request.status,
             });
         }
         if let Some(replaced) = window.samples.get_mut(place) {
-            *replaced = sample;
+            *replaced = Sample::of(request, elapsed);
         } else if place < SAMPLES {
-            window.samples.push(sample);
+            window.samples.push(Sample::of(request, elapsed));
         }
     }
 
@@ -243,7 +268,7 @@ impl Sampler {
             records.advance(now);
             (records.windows.clone(), records.slow.clone())
         };
-        let seconds = (now - windows[0].began).as_secs_f64().max(1.0);
+        let seconds = (now + WINDOW - windows[0].ends).as_secs_f64().max(1.0);
         let weighted = windows.iter().flat_map(|window| {
             let requests_per_second =
                 window.requests as f64 / window.samples.len() as f64 / seconds;
@@ -264,6 +289,8 @@ mod tests {
     use super::*;
 
     fn send(sampler: &Sampler, port: u16, key: String, started: Instant, elapsed: Duration) {
+        let mut notes = Notes::NONE;
+        notes.gather(|| note_key(key.as_bytes()));
         let request = Ended {
             user: None,
             address: SocketAddr::from(([10, 0, 0, 1], port)),
@@ -272,11 +299,20 @@ mod tests {
             status: 200,
             started,
             may_wait: false,
+            notes: &notes,
         };
-        NOTES.sync_scope(Notes::default(), || {
-            note_key(key.as_bytes());
-            sampler.add(&request, started + elapsed);
-        });
+        sampler.add(&request, started + elapsed);
+    }
+
+    #[test]
+    fn a_request_keeps_its_key_across_polls_and_gets_none_from_another_task() {
+        let (mut with_key, mut without_key) = (Notes::NONE, Notes::NONE);
+        with_key.gather(|| note_key(b"mine"));
+        note_key(b"foreign");
+        with_key.gather(|| ());
+        without_key.gather(|| ());
+        assert_eq!(&with_key.key[..], b"mine");
+        assert!(without_key.key.is_empty());
     }
 
     #[test]
@@ -319,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn an_even_flood_of_several_folders_is_reported_for_their_parent() {
+    fn load_spread_evenly_over_sibling_key_prefixes_is_reported_under_their_parent_prefix() {
         let (sampler, start) = (Sampler::default(), Instant::now());
         for (number, team) in (0..700).zip(('a'..='g').cycle()) {
             let key = format!("/registry/events/{team}team/pod-{number}");

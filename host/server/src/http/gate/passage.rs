@@ -1,5 +1,6 @@
 //! The steps of the middleware: admit, run and finish.
 
+use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use super::request_id::{REQUEST_ID, request_id};
 use super::sampling::{Sampled, sender_of};
 use super::{cors, leader};
 use crate::access::{Access, Caller, Needs};
-use crate::activity::Sampler;
+use crate::activity::{self, Sampler};
 use crate::admin;
 use crate::audit::{self, Notes};
 use crate::http::common::route::{Route, RouteTable, documented};
@@ -67,9 +68,13 @@ pub(super) async fn pass(gate: &Gate, mut request: Request, next: &Handler) -> R
         uri: &passage.uri,
         started: timer.started,
         sender: sender_of(&request, path, gate.access.as_deref()),
+        notes: activity::Notes::NONE,
         status: None,
     };
-    let mut response = passage.run(admitted, request, next).await;
+    let mut running = passage.run(admitted, request, next);
+    let mut response =
+        poll_fn(|context| sampled.notes.gather(|| running.poll_unpin(context))).await;
+    drop(running);
     sampled.status = Some(response.status().as_u16());
     drop(sampled);
     passage.finish(&mut response);

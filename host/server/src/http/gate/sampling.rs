@@ -7,7 +7,7 @@ use axum::extract::Request;
 use axum::http::Uri;
 
 use crate::access::{Access, Caller};
-use crate::activity::{Ended, Sampler, is_traffic};
+use crate::activity::{Ended, Notes, Sampler, is_traffic};
 use crate::request::Relayed;
 
 /// The status of a request whose client has left before the response, as in nginx.
@@ -26,6 +26,7 @@ pub(super) struct Sampled<'a> {
     pub(super) started: Instant,
     /// `None` if the request does not count here.
     pub(super) sender: Option<(Option<Caller>, SocketAddr)>,
+    pub(super) notes: Notes,
     pub(super) status: Option<u16>,
 }
 
@@ -74,6 +75,7 @@ impl Drop for Sampled<'_> {
             status: self.status.unwrap_or(CLIENT_CLOSED),
             started: self.started,
             may_wait,
+            notes: &self.notes,
         };
         self.sampler.add(&request, Instant::now());
     }

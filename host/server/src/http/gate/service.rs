@@ -15,7 +15,6 @@ use tower::Service;
 use tower::layer::layer_fn;
 
 use super::passage::{Gate, pass};
-use crate::activity::{NOTES, Notes};
 use crate::request::{Answer, Handler};
 
 /// A handler behind the gate.
@@ -60,8 +59,6 @@ impl Service<Request> for Gated {
 
     fn call(&mut self, request: Request) -> Self::Future {
         let parts = Arc::clone(&self.0);
-        Box::pin(NOTES.scope(Notes::default(), async move {
-            Ok(pass(&parts.gate, request, &parts.next).await)
-        }))
+        Box::pin(async move { Ok(pass(&parts.gate, request, &parts.next).await) })
     }
 }
