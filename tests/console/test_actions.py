@@ -108,7 +108,7 @@ def test_nodes_and_backup(cluster, console, ways):
         (cluster.folder / "backup.rkv").write_bytes(console.download(lambda: console.click("Download backup")))
     else:
         ways.line(page)
-    assert b"kv 0.4.0" in cluster.shell("rkvd restore backup.rkv --data-dir new --id 1")
+    assert b"kv 0.5.0" in cluster.shell("rkvd restore backup.rkv --data-dir new --id 1")
 
     cluster.api("POST", "/leader?id=1")
     console.open(cluster, "cluster", base=cluster.url(2))

@@ -8,6 +8,7 @@
 //! | 5 | the key `changed`, which was `before` at an activation of the store |
 //! | 6 | the example `seats` with one seat sold, and a role that may only `hold` |
 //! | 7 | `formats/post.ts` with two messages, a user with a role, a kept backup, and the log of a killed node |
+//! | 8 | the same with a kept state instead of the kept backup, and a quota that is full |
 
 use std::fs;
 
@@ -39,8 +40,10 @@ async fn data_and_backup_open(format: u32) {
     .await;
     cluster.ready().await;
     expect_all(&cluster.client(1), format).await;
-    if format == 7 {
-        expect_kept_backup(&cluster).await;
+    match format {
+        7 => expect_kept_backup(&cluster).await,
+        8 => expect_kept_state(&cluster.client(1)).await,
+        _ => {}
     }
 
     let mut from_backup = unstarted();
@@ -75,6 +78,10 @@ async fn expect_all(client: &Client, format: u32) {
         let count = client.post("/machines/counter/apply", "add").await;
         assert_eq!(count.expect(200).text(), "4");
     }
+    if format == 8 {
+        let refusal = client.post("/keys/key-21?val=x", "").await;
+        assert_contains!(refusal.problem(422).detail, "20 are in use");
+    }
     match format {
         4 => assert_contains!(client.get_text("/ca").await, "\"switched\""),
         5 => {
@@ -90,7 +97,7 @@ async fn expect_all(client: &Client, format: u32) {
             let mine = client.post("/machines/seats/queries/mine", "").await;
             assert_contains!(mine.text(), "\"T-1\"");
         }
-        7 => {
+        7 | 8 => {
             let greeting = json!({"name": "dora"}).to_string();
             client
                 .post_ok("/machines/post/commands/greet", greeting)
@@ -121,6 +128,15 @@ formats! {
     the_data_and_the_backup_of_format_5_open: 5,
     the_data_and_the_backup_of_format_6_open: 6,
     the_data_and_the_backup_of_format_7_open: 7,
+    the_data_and_the_backup_of_format_8_open: 8,
+}
+
+/// Checks that the removed service of format 8 comes back with its message.
+async fn expect_kept_state(client: &Client) {
+    let restored = client.post_until_final("/kept/gone/restore", "").await;
+    restored.expect(200);
+    let taken = client.post_ok("/machines/gone/commands/mail_take", "{}");
+    assert_contains!(taken.await.text(), "hello carl");
 }
 
 /// Checks that node 1 serves the kept backup of format 7, which has the rows of a removed service.

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """Lets a release write a sample for tests/recovery/formats.rs, and records what the release answers about the sample.
 
-write.py node PROGRAMS NAME      a killed node with its backup, a service with an outbox, and a kept backup
+write.py node PROGRAMS NAME      a killed node with its backup, a service with an outbox, a kept state, and a rule
 write.py cluster PROGRAMS NAME   three nodes that were killed under writers, while node 1 was behind
 write.py answers PROGRAMS NAME   only NAME.json, for a sample of one node that exists already
 
-PROGRAMS is a folder with the rkvd of the release, and for `node` also with its rkv. A sample is written once, and never changes.
+PROGRAMS is a folder with the rkvd of the release, and for `node` also with its rkv. `node` needs libfaketime.
+A sample is written once, and never changes.
 """
 
 import contextlib
@@ -24,6 +25,8 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 LEASE = "/leases?id=77&ttl=100000000s"
 WRITERS = 4
+# A kept state ends after a week of the wall clock, so the node that keeps one runs in the far future.
+FUTURE = {"LD_PRELOAD": "/usr/$LIB/faketime/libfaketimeMT.so.1", "FAKETIME": "+100y", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
 
 
 def free_address():
@@ -32,10 +35,11 @@ def free_address():
 
 
 class Node:
-    def __init__(self, running, programs, folder, number=1, *flags):
+    def __init__(self, running, programs, folder, number=1, *flags, variables=None):
         self.programs, self.address = programs, free_address()
         place = [f"--id={number}", f"--data-dir={folder}", f"--raft-addr={free_address()}", f"--server-addr={self.address}"]
-        self.process = subprocess.Popen([programs / "rkvd", *place, "--tls-clients=optional", "--log=warn", *flags])
+        command = [programs / "rkvd", *place, "--tls-clients=optional", "--log=warn", *flags]
+        self.process = subprocess.Popen(command, env=os.environ | (variables or {}))
         running.callback(self.kill)
         for _ in range(600):
             with contextlib.suppress(OSError):
@@ -95,8 +99,9 @@ def write_keys(node):
 
 
 def write_node(running, programs, folder):
-    node = Node(running, programs, folder, 1, "--snapshot-entries=20", "--checkpoint-interval-ms=200")
+    node = Node(running, programs, folder, 1, "--snapshot-entries=20", "--checkpoint-interval-ms=200", variables=FUTURE)
     write_keys(node)
+    node.rkv("rule", "add", "twenty", "quota", "--prefix=key-", "--set=keys=20")
     for machine, name in [("gone", "carl"), ("post", "ann")]:
         node.rkv("machine", "add", machine, HERE / "post.ts")
         node.rkv("machine", "call", machine, "greet", json.dumps({"name": name}))
@@ -106,7 +111,7 @@ def write_node(running, programs, folder):
     node.rkv("machine", "call", "post", "greet", json.dumps({"name": "bob"}))
     node.send("PUT", "/keys/only-in-the-log", "x")
     node.rkv("backup", folder / "backup.rkv")
-    return answers(node)
+    return answers(node) | {"/rules": [only(["name", "prefix", "module", "settings"], rule) for rule in node.get("/rules")]}
 
 
 def keep_writing(node, prefix, acknowledged):
