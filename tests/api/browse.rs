@@ -257,7 +257,7 @@ async fn key_history_is_readable_while_concurrent_writes_trim_old_revisions() {
 }
 
 #[tokio::test]
-async fn keep_lease_preserves_the_lease_of_a_key_and_lease_listings_are_paginated() {
+async fn a_put_with_keep_lease_leaves_the_key_on_its_lease_and_leases_are_listed_in_pages() {
     let (_cluster, node) = Cluster::single(&[]).await;
     for (id, ttl) in [(3, "1h"), (1, "2h"), (2, "3h")] {
         node.post(&format!("/leases?ttl={ttl}&id={id}"), "")

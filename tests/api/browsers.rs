@@ -86,7 +86,7 @@ async fn write_from(node: &Client, host: &str, origin: &str) -> Answer {
 }
 
 #[tokio::test]
-async fn a_same_origin_page_can_write_unless_its_host_is_unknown() {
+async fn a_same_origin_browser_write_is_accepted_only_for_the_nodes_address_or_an_allowed_host() {
     let (cluster, node) = Cluster::single(&["--allowed-host", "rkv.example.com"]).await;
     let own = cluster.http_addr(1).to_string();
     write_from(&node, &own, &format!("http://{own}"))

@@ -193,7 +193,7 @@ async fn a_live_query_ends_when_its_token_expires() {
 }
 
 #[tokio::test]
-async fn a_backend_impersonates_end_users_under_the_prefix_of_its_act_permission() {
+async fn a_backend_with_the_act_permission_impersonates_end_users_with_the_granted_name_prefix() {
     let (cluster, _issuer) = start(1).await;
     let node = cluster.client(1);
     let root = log_in(&node, "root").await;
@@ -264,7 +264,7 @@ async fn a_visitor_sees_application_errors_and_sign_in_hints_but_no_exception_de
 }
 
 #[tokio::test]
-async fn an_allowed_origin_reaches_only_functions_and_is_removed_with_its_machine() {
+async fn cors_lets_an_allowed_origin_call_only_the_commands_and_queries_of_its_state_machine() {
     const SHARED: &str = "access-control-allow-origin";
     let (cluster, _issuer) = start(1).await;
     let node = cluster.client(1);
@@ -324,7 +324,7 @@ async fn an_allowed_origin_reaches_only_functions_and_is_removed_with_its_machin
 }
 
 #[tokio::test]
-async fn an_idle_stream_ends_when_its_origin_or_signing_key_is_removed() {
+async fn an_idle_live_query_ends_when_its_cors_origin_or_its_tokens_signing_key_is_removed() {
     let (cluster, issuer) = start(1).await;
     let (node, addr) = (cluster.client(1), cluster.http_addr(1));
     let http = rkv_tests::http_builder().timeout(TIMEOUT);

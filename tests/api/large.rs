@@ -108,7 +108,7 @@ async fn revoking_a_lease_with_many_keys_sends_every_delete_to_a_watch() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_large_prefix_delete_is_idempotent_and_is_refused_if_conditional() {
+async fn a_prefix_delete_over_the_size_limit_works_only_in_a_transaction_without_conditions() {
     let mut cluster = start_for_long_keys(3).await;
     let follower = cluster.follower().await;
     let client = cluster.client(follower);
@@ -146,7 +146,8 @@ async fn large_deletes_and_lease_revocations_succeed_with_little_module_memory()
 }
 
 #[tokio::test]
-async fn puts_evict_history_at_the_quota_and_rkv_compact_frees_the_rest() {
+async fn old_revisions_are_evicted_at_the_storage_quota_and_rkv_compact_removes_the_remaining_ones()
+{
     let (cluster, client) = Cluster::single(&[]).await;
     activate_with(&client, "quota_mb=2").await;
     for _ in 0..40 {

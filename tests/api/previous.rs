@@ -4,7 +4,7 @@ use rkv_tests::Cluster;
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn every_node_reports_what_restoring_the_rollback_state_would_discard() {
+async fn every_node_reports_the_writes_that_a_rollback_to_the_previous_state_would_discard() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client(1);
     let module = client.active_module().await;

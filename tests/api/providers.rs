@@ -20,7 +20,7 @@ async fn an_empty_jwks_revokes_all_signing_keys_of_the_issuer() {
 }
 
 #[tokio::test]
-async fn an_issuer_with_several_audiences_or_none_gives_each_user_one_stable_name() {
+async fn a_jwt_is_accepted_only_if_its_audience_matches_the_issuers_possibly_empty_audience_list() {
     let (mut cluster, issuer) = start_with(1, &[]).await;
     let node = cluster.client(1);
     let root = log_in(&node, "root").await;

@@ -182,7 +182,7 @@ async fn the_work_queue_recipe_processes_each_job_once() {
 
 /// The outage is longer than the retries of curl.
 #[tokio::test]
-async fn no_recipe_announces_a_result_during_an_outage() {
+async fn the_documented_recipe_scripts_print_no_result_while_the_cluster_is_down() {
     let (mut cluster, node) = Cluster::single(&[]).await;
     cluster.node_mut(1).kill9();
     let recipes = [
@@ -210,7 +210,8 @@ async fn no_recipe_announces_a_result_during_an_outage() {
 }
 
 #[tokio::test]
-async fn watches_keep_their_values_through_an_outage_and_follow_a_new_cluster() {
+async fn the_documented_watch_examples_keep_their_data_in_an_outage_and_resync_with_a_new_cluster()
+{
     let (mut cluster, node) = Cluster::single(&[]).await;
     node.put("config/a", "1").await;
     let bash = script("configuration.md")

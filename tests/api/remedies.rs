@@ -24,7 +24,7 @@ async fn upload(client: &Client, package: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_refused_activation_has_the_same_remedy_on_the_leader_and_a_follower() {
+async fn a_refused_module_activation_suggests_a_state_reset_on_both_leader_and_followers() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader_client().await;
     let ledger = upload(&leader, "rkv-example-ledger").await;
@@ -39,7 +39,7 @@ async fn a_refused_activation_has_the_same_remedy_on_the_leader_and_a_follower()
 }
 
 #[tokio::test]
-async fn a_refused_dry_run_or_rollback_suggests_the_state_option_as_remedy() {
+async fn a_refused_dry_run_suggests_a_state_reset_and_a_refused_rollback_the_previous_state() {
     let (_cluster, client) = Cluster::single(&[]).await;
     let dry_run = async |module: &str| -> Value {
         let path = format!("/fsm/modules/{module}/dry-run");

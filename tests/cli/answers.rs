@@ -90,7 +90,7 @@ async fn status_output_shows_an_unfinished_upgrade_and_a_machine_near_its_memory
 }
 
 #[tokio::test]
-async fn the_error_hint_uses_a_known_remedy_and_falls_back_to_the_server_message() {
+async fn the_cli_turns_a_suggested_fix_into_a_flag_hint_or_else_prints_the_servers_error_text() {
     let detail = "no. A higher fuel= gives it more time";
     let mut answers = json!({ "/machines/main": no_module(), "/machines/main/activate": { "status": 409, "code": "refused", "detail": detail } });
     let new = ["machine", "activate", "main", "m"];
@@ -152,7 +152,7 @@ async fn a_timed_out_upload_reports_that_no_machine_was_changed() {
 }
 
 #[tokio::test]
-async fn machine_history_distinguishes_a_hidden_user_from_no_user() {
+async fn machine_history_shows_a_placeholder_for_a_user_name_that_only_root_may_see() {
     let first = json!({ "module": "m", "since": 1, "name": "kv", "version": "1", "schema": 1, "reads_schemas": [1] });
     let mut second = first.clone();
     second["user_hidden"] = true.into();

@@ -61,7 +61,7 @@ async fn replaying_a_failure_gives_the_same_output_on_every_node_and_after_write
 }
 
 #[tokio::test]
-async fn replays_show_what_a_failed_rule_and_a_failed_timer_have_read() {
+async fn replaying_a_failed_write_rule_or_timer_shows_the_data_that_it_read() {
     let cluster = Cluster::start(1).await;
     let reads =
         r#"{ data.get("w/old"); data.get("w/b"); data.keys("x/"); throw new Error("thrown"); }"#;
@@ -132,7 +132,7 @@ async fn only_root_can_see_the_inputs_and_keys_of_failed_calls() {
 }
 
 #[tokio::test]
-async fn raw_pairs_are_exported_imported_and_repaired() {
+async fn the_raw_key_value_pairs_of_a_state_machine_can_be_exported_imported_and_repaired() {
     let mut cluster = Cluster::start(3).await;
     for name in ["rows", "copy"] {
         cluster.client(1).add_guest(name, "rkv-rows-stored").await;
@@ -178,7 +178,7 @@ async fn raw_pairs_are_exported_imported_and_repaired() {
 }
 
 #[tokio::test]
-async fn an_interrupted_import_blocks_calls_to_the_machine_until_machine_retry() {
+async fn an_interrupted_import_blocks_a_state_machine_until_the_retry_command_is_run() {
     let mut cluster = Cluster::start(1).await;
     cluster.client(1).add_guest("rows", "rkv-rows-stored").await;
     let part = r#"{"pairs":[{"key":"half","value":"1"}],"hold":true}"#;
@@ -235,7 +235,7 @@ async fn top_names_the_client_that_floods_a_prefix_and_du_counts_its_keys() {
 }
 
 #[tokio::test]
-async fn module_test_runs_calls_files_against_a_memory_machine_and_a_rule() {
+async fn rkv_module_test_runs_scripted_calls_against_a_module_and_reports_the_failing_lines() {
     let folder = TempDir::new().expect("a folder");
     fs::write(folder.path().join("faulty.wasm"), guest("rkv-faulty")).expect("writes");
     fs::write(folder.path().join("wild.ts"), rules::WILD).expect("writes");

@@ -70,7 +70,7 @@ async fn restoring_a_removed_service_recovers_its_rows_timers_and_origins() {
 }
 
 #[tokio::test]
-async fn the_state_kept_at_a_reset_stays_restorable_after_further_resets() {
+async fn the_state_saved_before_a_machine_reset_can_be_restored_after_further_resets() {
     let cluster = Cluster::start(1).await;
     for key in ["app/a", "other"] {
         said(&cluster, &["put", key, "1"], 0).await;

@@ -26,7 +26,7 @@ async fn with_machine(nodes: u64, package: &str) -> Cluster {
 }
 
 #[tokio::test]
-async fn each_line_gets_its_own_outcome() {
+async fn machine_call_with_the_lines_flag_reports_a_separate_outcome_for_each_input_line() {
     let cluster = with_machine(1, "rkv-example-ledger").await;
     let call = async |function, input: &[u8], code| {
         let arguments = ["machine", "call", "m", function, "--lines", "-"];
@@ -52,13 +52,13 @@ async fn each_line_gets_its_own_outcome() {
     let (output, told) = call("balance", &broken, 1).await;
     assert_eq!(outcomes(&output), "1 answered");
     assert_contains!(told, "no line after 1 was sent", "line 2 is not UTF-8");
-    assert_contains!(call("open", b"\n", 1).await.1, "it is empty");
+    assert_contains!(call("open", b"\n", 1).await.1, "the input is empty");
     let (output, told) = call("opne", ann.as_bytes(), 1).await;
     assert!(output.is_empty() && told.contains("deposit"), "{told}");
 }
 
 #[tokio::test]
-async fn lines_are_applied_once_and_in_order_through_the_loss_of_the_leader() {
+async fn commands_piped_to_machine_call_are_applied_once_and_in_order_despite_a_leader_crash() {
     const LINES: usize = 1_500;
     let mut cluster = with_machine(3, "rkv-faulty").await;
     let leader = cluster.leader().await;

@@ -164,7 +164,7 @@ async fn a_json_schema_rule_in_warn_mode_accepts_writes_and_lists_violations() {
 }
 
 #[tokio::test]
-async fn a_version_that_throws_on_an_existing_key_does_not_replace_the_rule() {
+async fn a_write_rule_is_not_replaced_by_a_module_that_throws_on_an_already_stored_key() {
     let cluster = Cluster::start(1).await;
     cluster.write_file("wild.ts", WILD);
     let told = script(
@@ -212,7 +212,7 @@ async fn each_team_changes_only_its_own_rules_and_reads_only_its_own_keys() {
 }
 
 #[tokio::test]
-async fn a_quota_count_stays_exact_after_crashes_a_join_a_store_upgrade_and_a_restore() {
+async fn a_quota_rule_keeps_an_exact_key_count_across_crashes_joins_upgrades_and_restores() {
     let mut cluster =
         Cluster::start_with(3, &["--snapshot-entries", "20", "--keep-entries", "0"]).await;
     let next = component(&cluster, "next-store");

@@ -34,7 +34,7 @@ async fn switched_back(nodes: &[SocketAddr], [name, file]: [&str; 2], call: &[&s
 }
 
 #[tokio::test]
-async fn a_correct_store_wrapper_ships_without_a_warning_on_a_new_cluster() {
+async fn a_correct_module_that_extends_the_key_value_store_is_deployed_without_a_warning() {
     let cluster = Cluster::start(1).await;
     let file = component(&cluster, "rkv-quota");
     let ship = ["machine", "ship", "main", &file, "--", "--count", "10"];
@@ -68,7 +68,7 @@ async fn a_store_wrapper_that_never_expires_leases_fails_the_check_and_the_dry_r
 }
 
 #[tokio::test]
-async fn a_version_that_always_throws_is_refused_even_if_rkvd_is_not_installed() {
+async fn deploying_a_module_that_always_throws_is_refused_even_if_rkvd_is_not_installed() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let (folder, alone) = (cluster.folder(), cluster.folder().join("rkv"));
@@ -117,7 +117,7 @@ async fn a_version_that_always_throws_is_refused_even_if_rkvd_is_not_installed()
 }
 
 #[tokio::test]
-async fn a_shipped_store_is_rolled_back_automatically_if_its_reads_or_timers_trap() {
+async fn a_newly_deployed_store_module_is_rolled_back_automatically_if_its_reads_or_timers_trap() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let file = component(&cluster, "rkv-slips");

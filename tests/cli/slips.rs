@@ -11,7 +11,7 @@ async fn script(cluster: &Cluster, text: &str, code: i32) -> (String, String) {
 }
 
 #[tokio::test]
-async fn empty_or_truncated_input_changes_nothing_and_complete_input_is_idempotent() {
+async fn cli_write_commands_fail_and_change_nothing_if_stdin_is_empty_or_truncated() {
     let (cluster, client) = Cluster::single(&[]).await;
     client.add_guest("seats", "rkv-example-seats").await;
     let prepare = r#"
@@ -139,7 +139,7 @@ async fn derived_tokens_inherit_an_expiry_and_are_revoked_with_their_parent() {
 }
 
 #[tokio::test]
-async fn a_lock_with_at_least_stays_held_after_the_job_ends_so_a_second_run_exits_with_75() {
+async fn the_at_least_flag_keeps_a_lock_held_after_its_program_exits() {
     let cluster = Cluster::start(1).await;
     let first = command(
         &cluster,

@@ -181,7 +181,7 @@ async fn activate_accepts_resource_limits_and_an_abbreviated_module_id() {
 }
 
 #[tokio::test]
-async fn a_refused_rollback_suggests_the_previous_flag() {
+async fn a_refused_rollback_suggests_the_cli_flag_that_restores_the_previous_state() {
     let cluster = Cluster::start(1).await;
     let ledger = component(&cluster, "rkv-example-ledger");
     let line = format!("machine ship main --unchecked {ledger} --reset");

@@ -53,7 +53,7 @@ async fn ending_a_lease_deletes_its_keys() {
 }
 
 #[tokio::test]
-async fn import_from_copies_all_keys_of_another_cluster() {
+async fn importing_directly_from_another_cluster_copies_all_its_keys() {
     let old = Cluster::start(1).await;
     let client = old.client(1);
     let new = Cluster::start(1).await;
@@ -76,7 +76,7 @@ async fn import_from_copies_all_keys_of_another_cluster() {
 
 /// The first release listed all keys at once and unordered, and ignored the parameters of the request.
 #[tokio::test]
-async fn import_from_copies_the_keys_of_a_server_without_pagination() {
+async fn importing_directly_from_a_server_that_lacks_pagination_copies_its_keys() {
     let new = Cluster::start(1).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let from = listener.local_addr().expect("an address").to_string();

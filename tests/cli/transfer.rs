@@ -29,7 +29,7 @@ async fn time_left(nodes: &[SocketAddr], key: &str) -> u64 {
 
 /// Regression: a lock that was taken during the export never expired after the import.
 #[tokio::test]
-async fn import_keeps_the_remaining_ttl_of_a_leased_key_or_skips_the_key_if_unknown() {
+async fn import_keeps_a_leased_keys_remaining_ttl_and_skips_the_key_if_the_input_lacks_the_ttl() {
     let (old, new) = tokio::join!(Cluster::start(1), Cluster::start(1));
     let (old, new) = (addresses(&old), addresses(&new));
     said(&old, "put kept 1", 0).await;

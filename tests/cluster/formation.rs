@@ -100,7 +100,7 @@ async fn removing_the_missing_node_from_the_initial_member_list_unblocks_writes_
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_growing_single_node_accepts_writes_but_a_restored_node_waits_for_listed_members() {
+async fn a_single_node_waits_for_newly_listed_members_only_after_a_restore_from_backup() {
     let mut nodes = NamedNodes::new(1, FLAGS);
     nodes.start_node(1);
     is_accepted(&nodes, 1).await;

@@ -61,7 +61,7 @@ async fn invitations_can_be_asked_for_while_the_first_node_starts() {
 }
 
 #[tokio::test]
-async fn an_invitation_survives_a_claim_with_a_taken_id_and_the_same_node_can_claim_again() {
+async fn a_join_invitation_is_not_used_up_by_a_duplicate_node_id_and_its_node_can_retry() {
     let cluster = secure(1).await;
     let client = root(&cluster);
     let invitation = client.invite_node().await.expect("an invitation");

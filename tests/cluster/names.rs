@@ -61,7 +61,7 @@ async fn a_node_that_crashes_before_storing_its_assigned_id_rejoins_with_a_new_i
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn after_a_lost_majority_nothing_happens_until_the_operator_recovers() {
+async fn a_cluster_with_two_of_three_nodes_wiped_waits_for_the_operator_to_run_recover() {
     let mut nodes = NamedNodes::start(3).await;
     nodes.client(1).put("kept", "value").await;
     has_value(&nodes, 3).await;
@@ -78,7 +78,7 @@ async fn after_a_lost_majority_nothing_happens_until_the_operator_recovers() {
 }
 
 #[tokio::test]
-async fn all_nodes_return_with_new_addresses() {
+async fn members_keep_their_ids_and_data_when_all_restart_at_new_addresses() {
     let mut nodes = NamedNodes::start(3).await;
     nodes.client(1).put("kept", "value").await;
     let before = nodes.voters(3).await;

@@ -233,7 +233,7 @@ async fn a_running_lock_and_watch_survive_a_ca_rotation_that_replaces_their_cert
 }
 
 #[tokio::test]
-async fn a_ca_switch_invalidates_invitations_and_writes_root_credentials_on_a_joined_node() {
+async fn ca_rotation_invalidates_join_invitations_and_writes_new_root_credentials_on_other_nodes() {
     let mut cluster = secure(2).await;
     let client = root(&cluster);
     let invitation = client.invite_node().await.expect("an invitation");
@@ -257,5 +257,5 @@ async fn a_ca_switch_invalidates_invitations_and_writes_root_credentials_on_a_jo
 
     let id = invited(&mut cluster, &invitation);
     let exit = cluster.node_mut(id).run_to_exit().await;
-    assert_contains!(exit.refusal(), "ends invitations");
+    assert_contains!(exit.refusal(), "invalidates invitations");
 }

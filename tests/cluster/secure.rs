@@ -306,7 +306,7 @@ async fn a_member_of_a_secure_cluster_requires_tls_even_without_tls_flags() {
 }
 
 #[tokio::test]
-async fn the_log_has_an_invite_hint_and_data_files_are_accessible_only_to_their_owner() {
+async fn a_secure_node_logs_how_to_invite_nodes_and_restricts_its_data_files_to_their_owner() {
     let mut cluster = secure(1).await;
     cluster
         .node(1)

@@ -177,7 +177,7 @@ async fn a_node_refuses_a_snapshot_from_a_majority_with_rolled_back_data_directo
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_snapshot_of_a_rolled_back_majority_is_refused_even_if_its_term_change_was_purged() {
+async fn a_node_refuses_a_snapshot_from_a_majority_with_older_data_even_after_log_compaction() {
     snapshot_of_another_history_is_refused("1").await;
 }
 

@@ -158,7 +158,7 @@ async fn a_snapshot_can_be_larger_than_a_message() {
 }
 
 #[tokio::test]
-async fn snapshots_do_not_flush_the_map_of_an_idle_state_machine() {
+async fn snapshots_do_not_flush_the_storage_of_an_unchanged_state_machine_again() {
     let mut cluster = Cluster::start_with(2, &["--snapshot-entries", "20"]).await;
     let client = cluster.client(1);
     let module = rkv_tests::guest("rkv-rows-stored");

@@ -40,7 +40,7 @@ async fn a_leader_with_a_closed_raft_port_transfers_leadership_and_is_named_in_a
 }
 
 #[tokio::test]
-async fn an_unreachable_leader_without_a_successor_keeps_leading_and_its_follower_is_not_ready() {
+async fn a_leader_with_a_closed_raft_port_keeps_leading_if_no_other_node_can_take_over() {
     let (mut cluster, links) = Cluster::start_linked(3, &[]).await;
     let leader = cluster.leader().await;
     let [follower, dead] = cluster.others(leader)[..] else {

@@ -69,7 +69,7 @@ async fn wait_for_log_version(cluster: &mut Cluster, version: u32) {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn new_log_entries_are_used_only_once_every_member_supports_them() {
+async fn a_new_log_format_version_is_enabled_only_after_every_member_supports_it() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let old = cluster.follower().await;
     let others = cluster.others(old);

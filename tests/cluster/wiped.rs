@@ -36,7 +36,7 @@ async fn a_wiped_node_can_only_return_with_a_new_id() {
 }
 
 #[tokio::test]
-async fn a_wiped_founder_stops_and_does_not_affect_the_other_members() {
+async fn a_wiped_bootstrap_node_stops_instead_of_forming_a_second_cluster() {
     let mut cluster = Cluster::start(3).await;
     cluster.client(1).put("kept", "x").await;
     wipe(&mut cluster, 1).await;
@@ -99,7 +99,7 @@ async fn a_wiped_first_node_of_a_secure_cluster_exits_even_if_restarted_before_p
 }
 
 #[tokio::test]
-async fn a_node_that_was_recovered_on_purpose_only_warns_of_its_old_peers() {
+async fn after_rkvd_recover_a_node_warns_about_its_former_peers_but_keeps_accepting_writes() {
     let mut cluster = Cluster::start(3).await;
     cluster.recover(1).await;
     crate::secure::start(&mut cluster, 1).await;

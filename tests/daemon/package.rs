@@ -34,7 +34,7 @@ async fn copy_libraries(root: &Path, program: &Path, others: &[&Path]) {
 #[tokio::test]
 #[ignore = "needs root and dpkg"]
 #[expect(clippy::too_many_lines, reason = "one scenario")]
-async fn the_package_runs_in_an_empty_root() {
+async fn the_debian_package_installs_and_runs_in_an_empty_chroot() {
     assert!(rustix::process::geteuid().is_root(), "chroot needs root");
     require_program("dpkg-deb", "this is not Debian");
     let folder = TempDir::new().expect("a folder");

@@ -153,7 +153,7 @@ async fn a_setting_that_would_have_no_effect_stops_the_start() {
 }
 
 #[tokio::test]
-async fn a_changed_setting_takes_effect() {
+async fn flags_changed_between_restarts_of_a_node_take_effect() {
     for (flags, script) in EFFECTIVE {
         let (mut cluster, fill) = stopped_node(String::new()).await;
         let node = cluster.node_mut(1);

@@ -82,7 +82,7 @@ fn the_unit_does_not_restart_after_invalid_settings_and_permits_jit_compilation(
 }
 
 #[tokio::test]
-async fn the_example_is_valid_with_and_without_its_commented_settings() {
+async fn the_example_config_file_is_valid_with_and_without_its_commented_out_settings() {
     let example = hack("deploy/systemd/rkvd.toml");
     let settings = described(&example).await;
     // In the folder that systemd creates for StateDirectory=rkv.

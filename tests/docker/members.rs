@@ -7,7 +7,7 @@ use crate::engine::assert_confined;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
-async fn a_node_runs_without_root_capabilities_and_a_writable_root_file_system() {
+async fn a_node_runs_as_non_root_with_no_capabilities_and_a_read_only_root_file_system() {
     let cluster = Containers::start(1).await;
     assert_confined(&cluster.host(1));
     cluster.client(1).put("kept", "x").await;

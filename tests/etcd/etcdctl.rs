@@ -52,7 +52,7 @@ async fn start() -> (Cluster, Etcdctl) {
 
 #[tokio::test]
 #[ignore = "needs etcd and etcdctl"]
-async fn keys_are_the_same_for_etcdctl_and_curl() {
+async fn etcdctl_and_the_http_api_read_and_write_the_same_keys() {
     let (cluster, etcdctl) = start().await;
     let node: Client = cluster.client(3);
     assert_eq!(etcdctl.run("put a/1 one").await, "OK\n");

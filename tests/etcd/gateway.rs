@@ -12,7 +12,7 @@ const B: &str = "Yg==";
 
 /// A misspelt comparison became the default one, and deleted the key that it should guard.
 #[tokio::test]
-async fn a_misspelt_request_changes_nothing() {
+async fn a_txn_with_a_misspelt_field_or_enum_value_is_rejected_and_changes_nothing() {
     let (_cluster, client) = Cluster::single(&[]).await;
     client.put("a", "1").await;
     let delete = json!([{ "request_delete_range": { "key": A } }]);

@@ -58,7 +58,7 @@ async fn merge(
 }
 
 #[tokio::test]
-async fn a_stream_equals_the_range_at_its_revision() {
+async fn a_range_stream_returns_the_same_result_as_a_unary_range_request() {
     let cluster = Cluster::start(1).await;
     let mut client = connect(&cluster);
     // Two values fit a chunk, and the range is far larger than what the node reads ahead.

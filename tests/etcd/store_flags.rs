@@ -65,7 +65,7 @@ async fn a_full_store_takes_writes_after_a_restart_with_a_higher_quota() {
 }
 
 #[tokio::test]
-async fn previously_ignored_quota_and_history_flags_do_not_shrink_the_quota_or_the_history() {
+async fn an_upgrade_does_not_shrink_quota_or_history_to_flags_the_old_release_ignored() {
     let (mut cluster, node) = Cluster::single(&[]).await;
     node.put("large", vec![b'v'; 1_000_000]).await;
     for _ in 0..10 {

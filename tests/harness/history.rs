@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_explicit_refusal_counts_as_refused() {
+    fn a_failed_write_counts_as_refused_only_if_the_response_says_not_applied() {
         let not_applied = r#"{"type":"t","title":"t","status":503,"detail":"d","code":"no_leader",
             "retryable":true,"outcome":"not_applied"}"#;
         assert_eq!(Outcome::of(&problem(not_applied)), Outcome::Refused);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_acknowledged_and_present_refused_writes_are_reported_but_unknown_writes_are_not() {
+    fn the_history_check_reports_lost_acknowledged_writes_and_applied_refused_writes() {
         let history = History::new(vec![
             write("kept", Outcome::Acknowledged),
             write("lost", Outcome::Acknowledged),

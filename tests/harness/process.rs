@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn refusal_returns_the_error_line_of_a_failed_start() {
+    async fn the_refusal_helper_returns_the_error_message_of_a_process_that_failed_to_start() {
         let log = log_file();
         let exit = shell("echo noise; echo 'rkvd: error: no disk' >&2; exit 1", &log)
             .exit(wait::TIMEOUT)
@@ -347,7 +347,7 @@ mod tests {
 
     #[tokio::test]
     #[should_panic(expected = "not exactly one line")]
-    async fn refusal_panics_if_a_failed_start_printed_no_error_line() {
+    async fn the_refusal_helper_panics_if_the_failed_process_printed_no_error_message() {
         let log = log_file();
         shell("echo oops; exit 1", &log)
             .exit(wait::TIMEOUT)

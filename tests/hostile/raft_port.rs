@@ -54,8 +54,8 @@ fn invalid_messages(node: u64, valid_hello: &RaftHello) -> Vec<(Vec<u8>, String)
     let words = [
         (hello.frame(), "it belongs to cluster"),
         (other_version.frame(), "the dialling node 99 to 99"),
-        (other_node.frame(), &format!("it is node {node}")),
-        (impostor.frame(), "its data directory is not the one"),
+        (other_node.frame(), &format!("belongs to node {node}")),
+        (impostor.frame(), "is not the one that the cluster knows"),
         (frame(&[0xa5; 300]), "not an rkv raft connection"),
         (
             b"GET / HTTP/1.1\r\n\r\n".to_vec(),

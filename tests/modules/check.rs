@@ -98,7 +98,7 @@ async fn a_correct_module_passes_all_checks() {
 }
 
 #[tokio::test]
-async fn a_store_is_checked_with_generated_commands() {
+async fn a_kv_store_module_is_checked_with_generated_commands() {
     let module = ModuleFile::new(&guests::quota());
     let mut command = module.command(&["--count".as_ref(), "200".as_ref()]);
     command.env("RKV_ID", "1").env("RKV_LOG", "info");
@@ -178,7 +178,7 @@ async fn invalid_arguments_are_reported_as_usage_errors() {
 }
 
 #[tokio::test]
-async fn a_correct_stored_machine_passes_and_one_with_state_in_memory_fails() {
+async fn a_disk_backed_module_fails_the_check_only_if_it_keeps_state_in_memory() {
     let file = ModuleFile::new(&rkv_tests::guest("rkv-rows-stored"));
     let check = async |lines| file.check_counted("50", lines).await;
     let sound = check("{\"add\":{\"rows\":3}}\n{\"timer\":{\"in_ms\":5}}\n\"refuse\"\n").await;

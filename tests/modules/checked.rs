@@ -119,7 +119,7 @@ async fn a_module_that_drops_the_kv_protocol_or_changes_its_name_is_not_activate
 }
 
 #[tokio::test]
-async fn a_store_module_that_rejects_the_data_layout_gets_retry_advice_and_no_reset_advice() {
+async fn a_kv_module_that_rejects_the_data_layout_gets_an_error_advising_only_a_retry() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let slips = upload(&mut cluster, guest("rkv-slips")).await;
     for check in [true, false] {
@@ -166,7 +166,7 @@ async fn store_modules_with_custom_write_rules_pass_the_activation_check() {
 }
 
 #[tokio::test]
-async fn a_rule_that_reads_another_key_sees_existing_keys_in_the_dry_run() {
+async fn the_dry_run_lets_a_custom_write_rule_read_other_existing_keys() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     for key in ["driver/a", "shift/monday"] {
         client.put(key, "1").await;
@@ -178,7 +178,7 @@ async fn a_rule_that_reads_another_key_sees_existing_keys_in_the_dry_run() {
 }
 
 #[tokio::test]
-async fn a_broken_store_can_be_replaced() {
+async fn a_correct_kv_module_passes_the_activation_check_when_the_active_one_is_buggy() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let store = client.active_module().await;
     let slips = upload(&mut cluster, guest("rkv-slips")).await;
@@ -197,7 +197,7 @@ async fn errors_for_an_incompatible_state_or_invalid_parameters_suggest_a_remedy
     assert_eq!(problem["dry_run"]["stops"][0]["kind"], "state");
     assert_eq!(problem["remedy"]["actions"], json!(["reset_state"]));
     for (query, words) in [
-        ("strict=true&state=reset", "strict=true judges"),
+        ("strict=true&state=reset", "strict=true needs"),
         ("guard=5m", "`rkv machine ship --guard"),
     ] {
         let target = format!("/fsm/activate?module={module}&{query}");
@@ -206,7 +206,7 @@ async fn errors_for_an_incompatible_state_or_invalid_parameters_suggest_a_remedy
 }
 
 #[tokio::test]
-async fn the_dry_run_of_a_plain_module_checks_queries_timers_and_rollback() {
+async fn the_dry_run_of_a_non_kv_module_checks_queries_timers_and_rollback() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let old = upload(&mut cluster, faulty()).await;
     let new = upload(&mut cluster, faulty_next()).await;

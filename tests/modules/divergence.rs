@@ -72,7 +72,7 @@ async fn a_leader_with_a_wrong_state_steps_down_and_is_repaired() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_node_with_an_incompatible_engine_applies_nothing_and_reports_it() {
+async fn a_node_with_an_incompatible_wasm_engine_is_unhealthy_and_blocks_activations() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let module = upload(&mut cluster, quota()).await;
     let diverged = cluster.follower().await;
@@ -134,7 +134,7 @@ async fn an_activation_from_a_snapshot_restores_the_state_of_a_quarantined_node(
 /// not help them.
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_cluster_with_an_incompatible_engine_can_reset_its_state() {
+async fn a_cluster_with_an_incompatible_wasm_engine_can_reset_its_state() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let module = upload(&mut cluster, quota()).await;
     let leader = cluster.leader().await;

@@ -158,7 +158,7 @@ async fn a_node_that_cannot_restore_its_state_is_repaired_after_a_reset() {
 /// If a module cannot restore its own snapshots, all nodes lose the state at their next restart.
 /// The cluster must still elect a leader and permit a reset.
 #[tokio::test]
-async fn a_cluster_without_a_state_can_be_reset() {
+async fn a_cluster_where_no_node_can_restore_its_snapshot_can_be_reset() {
     let flags = ["--snapshot-entries", "30", "--keep-entries", "5"];
     let (mut cluster, leader) = start_with_unread_snapshots(&flags).await;
     let client = cluster.client(leader);

@@ -190,7 +190,7 @@ async fn a_trapping_or_spinning_machine_does_not_delay_other_machines() {
 }
 
 #[tokio::test]
-async fn a_removed_machine_leaves_nothing() {
+async fn a_removed_machine_returns_404_and_a_forced_removal_deletes_its_files() {
     let (mut cluster, client) = start(&["jobs"], &[]).await;
     let module = client.module_of("jobs").await;
     client.command("jobs", "add").await;

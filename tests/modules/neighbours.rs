@@ -39,7 +39,7 @@ async fn require_users(client: &Client) {
 
 /// The snapshot listed the machine and did not have its state, so the node never started again.
 #[tokio::test]
-async fn a_node_starts_after_a_removal_between_a_checkpoint_and_its_snapshot() {
+async fn a_follower_restarts_after_a_machine_is_removed_between_a_checkpoint_and_its_snapshot() {
     let (mut cluster, client) = start(&["stays", "goes"], &["--snapshot-entries", "40"]).await;
     let id = cluster.follower().await;
     // So it gets both entries at once.
@@ -89,7 +89,7 @@ async fn snapshots_succeed_while_queries_of_a_large_machine_keep_trapping() {
 /// Its snapshot does not fit beside its state.
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_machine_that_is_more_than_half_full_is_saved_and_can_get_more_memory() {
+async fn a_machine_using_over_half_its_memory_can_be_snapshotted_and_given_more_memory() {
     let (_cluster, client) = Cluster::single(&[]).await;
     client.add_machine("jobs", jobs(), "&memory_mb=16").await;
     take_snapshot(&client).await;
@@ -228,7 +228,7 @@ async fn an_event_stream_ends_when_its_machine_is_removed_or_access_is_lost() {
 
 /// Each machine kept its own connections to the leader. After two busy ones, the leader accepted no more from that node.
 #[tokio::test]
-async fn a_follower_forwards_concurrent_commands_for_many_machines_in_turn() {
+async fn a_follower_forwards_a_burst_of_concurrent_commands_to_each_of_six_machines() {
     const CLIENTS: usize = 64;
     let names = ["one", "two", "three", "four", "five", "six"];
     let (mut cluster, _) = start(&names, &["--request-timeout-ms", "20000"]).await;

@@ -20,7 +20,7 @@ async fn module_of(client: &Client, name: &str) -> Option<Value> {
 }
 
 #[tokio::test]
-async fn a_refused_machine_is_not_listed() {
+async fn a_machine_whose_creation_was_refused_is_not_listed() {
     let (_cluster, client, module) = start().await;
     for (limit, status) in [("quota_mb=1", 409), ("fuel=1", 422)] {
         let add = format!("/machines/jobs?module={module}&{limit}");

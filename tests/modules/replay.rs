@@ -253,7 +253,7 @@ async fn the_newest_commands_are_replayed_from_a_snapshot() {
 }
 
 #[tokio::test]
-async fn the_number_of_commands_can_be_chosen() {
+async fn the_commands_parameter_limits_how_many_commands_a_dry_run_replays() {
     let versions = Versions::start(1, &[]).await;
     let client = versions.client();
     let none = dry_run(&client, "/fsm", &versions.new, "").await;
@@ -274,7 +274,7 @@ async fn the_number_of_commands_can_be_chosen() {
 }
 
 #[tokio::test]
-async fn a_state_machine_with_a_name_replays_its_own_commands() {
+async fn a_dry_run_replays_only_the_commands_of_its_own_state_machine() {
     let versions = Versions::start(1, &[]).await;
     let client = versions.client();
     let target = format!("/machines/second?module={}", versions.old);

@@ -88,7 +88,7 @@ async fn assert_equal_results(mut cluster: Cluster, words: [&'static str; 2]) {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn seeds_and_caches_change_no_result_on_any_node() {
+async fn seeded_generators_and_caches_in_a_module_give_the_same_results_on_every_node() {
     assert_equal_results(start(3, &FLAGS).await, ["seeded", "cached"]).await;
 }
 
@@ -128,7 +128,7 @@ async fn a_single_node_halts_a_machine_whose_replay_differs_until_the_machine_is
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_node_whose_results_have_changed_copies_the_state_of_a_peer_or_stops() {
+async fn a_node_whose_log_replay_gives_different_results_copies_the_state_of_a_peer_or_stops() {
     for is_total in [false, true] {
         let mut cluster = start(3, &FLAGS).await;
         let client = cluster.client(1);

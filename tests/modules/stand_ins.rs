@@ -46,7 +46,7 @@ async fn nodes_agree_on_clocks_and_random_bytes_through_a_crash_and_a_join_by_sn
 }
 
 #[tokio::test]
-async fn two_clusters_with_the_same_log_draw_different_bytes() {
+async fn two_clusters_with_the_same_log_give_a_module_different_random_bytes() {
     let mut drawn = Vec::new();
     for _ in 0..2 {
         let (_cluster, client) = Cluster::single(&[]).await;

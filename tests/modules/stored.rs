@@ -21,7 +21,7 @@ async fn summary(client: &Client) -> Value {
 }
 
 #[tokio::test]
-async fn an_order_that_is_refused_halfway_reserves_nothing_and_a_reservation_expires() {
+async fn the_inventory_example_undoes_a_partly_refused_order_and_expires_reservations() {
     let (_cluster, client) = Cluster::single(&[]).await;
     client.add_guest("stock", "rkv-example-inventory").await;
     let receive = json!({ "receive": { "item": "bolt", "count": 5 } });
@@ -107,7 +107,7 @@ async fn a_full_store_refuses_puts_and_recovers_after_deletes() {
 }
 
 #[tokio::test]
-async fn a_new_version_is_tried_on_the_last_commands_and_rolled_back_with_the_previous_state() {
+async fn a_disk_backed_module_upgrade_can_be_dry_run_and_rolled_back_to_the_previous_state() {
     let mut cluster = Cluster::start_with(3, &FREQUENT).await;
     let (leader, rows) = (cluster.leader().await, guest("rkv-rows-stored"));
     let client = cluster.client(leader);
@@ -226,7 +226,7 @@ async fn upgrading_an_in_memory_store_to_disk_and_back_keeps_history_leases_and_
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
-async fn a_stored_machine_written_in_c_keeps_its_state_across_a_restart() {
+async fn a_disk_backed_machine_written_in_c_keeps_its_state_across_a_restart() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let tally = rkv_guest_tools::tally().into();
     client.add_machine("tally", tally, "").await;

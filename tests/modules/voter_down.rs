@@ -54,7 +54,7 @@ async fn a_voter_that_was_down_gets_the_changes_from_a_snapshot() {
 }
 
 #[tokio::test]
-async fn a_voter_that_was_down_follows_an_activation_from_a_snapshot() {
+async fn a_voter_that_was_down_catches_up_after_a_module_is_activated_from_a_snapshot() {
     let (mut cluster, client) = start(&["one"], &[]).await;
     let down = cluster.follower().await;
     cluster.node_mut(down).kill9();

@@ -132,7 +132,7 @@ async fn assert_is_reported(module: &str, commands: &str) {
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
-async fn rust_for_wasip2_is_deterministic_and_confined() {
+async fn a_rust_wasip2_module_is_deterministic_and_sandboxed() {
     try_probe("probe-rust").await;
     assert_is_reported("probe-rust", "generator").await;
     assert_is_reported("probe-rust", "order").await;
@@ -140,7 +140,7 @@ async fn rust_for_wasip2_is_deterministic_and_confined() {
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
-async fn rust_for_wasip1_is_deterministic_and_confined() {
+async fn a_rust_wasip1_module_is_deterministic_and_sandboxed() {
     try_probe("probe-wasip1").await;
     assert_is_reported("probe-wasip1", "generator").await;
     assert_is_reported("probe-wasip1", "order").await;
@@ -148,14 +148,14 @@ async fn rust_for_wasip1_is_deterministic_and_confined() {
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
-async fn python_is_deterministic_and_confined() {
+async fn a_python_module_is_deterministic_and_sandboxed() {
     try_probe("probe-python").await;
     assert_is_reported("probe-python", "generator").await;
 }
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
-async fn javascript_is_deterministic_and_confined() {
+async fn a_javascript_module_is_deterministic_and_sandboxed() {
     try_probe("probe-js").await;
     // This engine has no generator of its own, and its sets keep the order of insertion.
     assert_exit(&check("probe-js", "generator\norder\n").await, 0, &[]);
@@ -163,7 +163,7 @@ async fn javascript_is_deterministic_and_confined() {
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
-async fn go_is_deterministic_and_confined() {
+async fn a_go_module_is_deterministic_and_sandboxed() {
     try_probe("probe-go").await;
     assert_is_reported("probe-go", "generator").await;
     assert_is_reported("probe-go", "order").await;

@@ -85,7 +85,7 @@ async fn exported() -> BTreeSet<String> {
 }
 
 #[tokio::test]
-async fn documents_list_exactly_the_existing_metrics() {
+async fn the_monitoring_docs_list_exactly_the_exported_metrics() {
     let exported = exported().await;
     let manual = read("docs/operating/monitoring.md");
     let (before, rest) = manual.split_once("| missing |").expect("a table");

@@ -6,7 +6,7 @@ use rkv_tests::wait::{check, eventually};
 use crate::page::Page;
 
 #[tokio::test]
-async fn calls_are_counted_with_their_codes_and_bytes() {
+async fn grpc_metrics_count_etcd_calls_by_status_code_and_their_bytes() {
     let (_cluster, node) = Cluster::single(&[]).await;
     let value = "eHh4".repeat(1_000);
     let put = format!(r#"{{"key": "YQ==", "value": "{value}"}}"#);

@@ -53,7 +53,7 @@ fn newest_snapshot(dir: &Path) -> PathBuf {
 
 /// Such a node used to skip new commands as if its map had them, and answer 200.
 #[tokio::test]
-async fn a_log_that_was_copied_before_its_map_is_refused_and_can_be_recovered() {
+async fn a_log_older_than_the_map_files_prevents_startup_until_recover_is_run() {
     let mut cluster = with_named_map().await;
     cluster.node_mut(1).kill9();
     let (dir, log) = (cluster.data_dir(1), cluster.data_dir(1).join("log.wal"));
@@ -179,7 +179,7 @@ async fn unknown_files_in_the_data_directory_are_ignored_and_not_deleted() {
 }
 
 #[tokio::test]
-async fn a_running_node_writes_a_deleted_map_again_and_warns_of_a_deleted_log() {
+async fn a_running_node_recreates_a_deleted_map_file_and_warns_of_a_deleted_log() {
     let (mut cluster, client) = Cluster::single(&FLAGS).await;
     client.put("kept", "x").await;
     write_until_purged(&cluster, 1).await;

@@ -91,7 +91,7 @@ async fn a_ready_node_has_loaded_its_machines() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn rights_hold_from_the_first_request_after_a_restart() {
+async fn authentication_is_enforced_from_the_first_request_after_a_restart() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     client.add_guest("a", "rkv-rows").await;
     client.put("key", "secret").await;
@@ -274,7 +274,7 @@ async fn a_refused_activation_from_a_snapshot_does_not_block_later_snapshots() {
 }
 
 #[tokio::test]
-async fn a_leader_that_lost_a_state_needs_force_for_a_reset_if_a_follower_has_the_state() {
+async fn resetting_a_machine_halted_on_the_leader_needs_force_if_a_follower_has_its_state() {
     let mut cluster = Cluster::start_failing(1, UNCHECKED, "apply-fails=1*return->off").await;
     cluster.set_failpoints(None);
     cluster.grow_to(2).await;

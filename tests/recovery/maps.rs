@@ -91,7 +91,7 @@ async fn snapshots_exclude_stored_values_and_verify_and_dump_read_the_map_file()
 }
 
 #[tokio::test]
-async fn a_damaged_or_lost_map_is_never_served_and_is_repaired() {
+async fn a_damaged_or_missing_map_file_is_repaired_and_no_wrong_value_is_served() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     cluster.client(1).put("needle", "a value to damage").await;
     for is_lost in [false, true] {
@@ -213,7 +213,7 @@ async fn when_all_disks_fill_up_puts_are_refused_and_no_node_stops() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_small_disk_that_its_own_keys_have_filled_recovers_after_deletes() {
+async fn a_disk_filled_by_stored_keys_accepts_puts_again_after_deletes_and_compaction() {
     let (cluster, _disk) = Cluster::start_on_disk(64, &[]).await;
     let client = cluster.client(1);
     let module = client.active_module().await;

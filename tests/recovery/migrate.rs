@@ -68,7 +68,7 @@ async fn directories_that_may_lack_acknowledged_writes_are_refused() {
     unpack("2", &foreign).await;
     flip_byte(&follower.join("log.wal"), 10_000);
     let cases: [(&[&Path], &str); 5] = [
-        (&[&leader], "no majority"),
+        (&[&leader], "not a majority"),
         (&[&leader, &leader], "each directory once"),
         (&[&behind, &foreign], "of one cluster"),
         (&[&behind, &follower], "without this one"),

@@ -57,7 +57,7 @@ async fn assert_continues_after(client: &Client, old: &Positions) {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_restored_cluster_does_not_reuse_positions_from_after_the_backup() {
+async fn a_restored_cluster_does_not_reuse_log_indexes_from_after_the_backup() {
     let folder = TempDir::new().expect("a folder");
     let old = Cluster::start(1).await;
     let client = old.client(1);
@@ -86,7 +86,7 @@ async fn a_restored_cluster_does_not_reuse_positions_from_after_the_backup() {
 /// The lost majority had committed entries that the survivor does not have.
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_recovered_cluster_does_not_reuse_positions_of_the_lost_majority() {
+async fn a_recovered_cluster_does_not_reuse_log_indexes_of_the_lost_majority() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "40"]).await;
     let leader = cluster.leader().await;
     activate(&cluster.client(leader), guest("rkv-example-lock")).await;

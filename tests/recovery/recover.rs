@@ -114,7 +114,7 @@ async fn a_node_whose_recovery_was_killed_near_the_end_can_start() {
 }
 
 #[tokio::test]
-async fn a_node_whose_state_cannot_be_computed_is_recovered_with_its_log() {
+async fn recover_needs_the_keep_log_flag_if_it_cannot_rebuild_the_state_from_the_log() {
     let (mut cluster, leader) = only_survivor_of(2).await;
     let data_dir = cluster.data_dir(leader);
     let last = cluster_id(&data_dir).await;

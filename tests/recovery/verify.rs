@@ -110,7 +110,7 @@ async fn each_kind_of_damage_is_reported() {
         fs::remove_file(path).expect("remove");
     }
     let exit = verify(&good).await;
-    assert_exit(&exit, 1, &["DAMAGED snapshots", "begins behind"]);
+    assert_exit(&exit, 1, &["DAMAGED snapshots", "no valid snapshot covers"]);
 }
 
 #[tokio::test]

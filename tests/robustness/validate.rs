@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listing_must_match_the_keys() {
+    fn a_listing_that_contains_a_deleted_key_is_detected() {
         let remove = Action::Remove {
             bucket: 1,
             member: 1,
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_swap_that_was_refused_without_a_reason_is_found() {
+    fn a_compare_and_swap_that_failed_although_the_value_matched_is_detected() {
         let kept = |present| Action::Kept {
             register: 1,
             expected: 5,
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_write_is_found_in_a_register_and_in_a_bucket() {
+    fn a_lost_write_is_detected_by_a_single_key_read_and_by_a_listing() {
         let register = [
             done(
                 0,

@@ -76,7 +76,7 @@ async fn an_index_build_pauses_at_the_quota_and_resumes_after_a_crash_a_join_and
 }
 
 #[tokio::test]
-async fn a_panicking_timer_is_set_aside_and_runs_after_a_module_switch() {
+async fn a_panicking_timer_does_not_block_other_timers_and_runs_after_a_module_rollback() {
     let (mut cluster, client) = start(1, &[]).await;
     activate(&client, "rkv-seats-2").await.expect(200);
     let seats = json!({ "show": 1, "seats": ["a", "b", "cursed", "d", "e"], "seconds": 0 });

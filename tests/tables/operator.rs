@@ -84,7 +84,7 @@ async fn rows_are_put_filtered_and_deleted_with_their_indexes_and_timers() {
 }
 
 #[tokio::test]
-async fn a_put_or_delete_with_a_stale_row_tag_is_rejected() {
+async fn a_put_or_delete_with_an_outdated_row_version_tag_is_rejected() {
     let (cluster, client) = start(1, &[]).await;
     hold(&client, 1, ["A1"]).await;
     let read = async || -> Value {
@@ -219,7 +219,7 @@ async fn an_invalid_csv_imports_nothing_and_a_valid_csv_round_trips() {
 }
 
 #[tokio::test]
-async fn a_partial_or_lossy_csv_erases_nothing() {
+async fn a_csv_import_keeps_omitted_columns_and_needs_the_lossy_flag_for_mangled_values() {
     let (cluster, client) = start(1, &[]).await;
     let import = async |content: &str, flags: &[&str], code| {
         let path = cluster.write_file("rows.csv", content);

@@ -127,7 +127,7 @@ async fn a_schedule_runs_once_for_each_period_through_leader_kills_and_switches(
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn ship_adds_changes_and_removes_a_schedule_without_confirmation() {
+async fn deploying_a_service_adds_changes_or_removes_a_cron_schedule_without_confirmation() {
     let (cluster, client) = Cluster::single(&[]).await;
     for (name, cron, expected) in [
         ("none", None, "is active"),

@@ -8,7 +8,7 @@ use rkv_tests::wait::{check, eventually};
 use super::*;
 
 #[tokio::test]
-async fn a_switch_that_deletes_rows_needs_confirmation() {
+async fn a_module_switch_that_deletes_rows_needs_confirmation() {
     let (cluster, client) = start(1, &[]).await;
     let (nodes, dropping) = (addresses(&cluster), upload(&client, "rkv-seats-0").await);
     hold(&client, 1, ["a", "b"]).await;
@@ -97,7 +97,7 @@ async fn an_integer_overflow_traps_and_the_clocks_of_an_idle_service_advance() {
 }
 
 #[tokio::test]
-async fn a_restored_kept_state_retains_its_idempotency_keys() {
+async fn idempotency_keys_survive_a_state_rollback_followed_by_a_restore() {
     let (mut cluster, client) = start(1, &[]).await;
     activate(&client, "rkv-seats-2").await.expect(200);
     let path = format!("{SEATS}/commands/hold");

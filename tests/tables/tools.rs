@@ -11,7 +11,7 @@ use super::*;
 const HOLD: &str = r#"{"show":1,"seats":["A1","B\u009b"]}"#;
 
 #[tokio::test]
-async fn the_cli_ships_describes_calls_and_lists_a_service_without_affecting_existing_keys() {
+async fn the_cli_deploys_calls_and_describes_a_service_without_affecting_the_kv_store() {
     let cluster = Cluster::start(1).await;
     let seats = cluster.write_file("rkv-example-seats", guest("rkv-example-seats"));
     let next = cluster.write_file("rkv-seats-2", guest("rkv-seats-2"));
@@ -133,7 +133,7 @@ async fn a_generated_client_books_a_seat() {
 }
 
 #[tokio::test]
-async fn a_machine_that_is_refused_leaves_nothing_and_can_be_added_again() {
+async fn a_machine_whose_creation_was_refused_is_not_listed_and_can_be_added_again() {
     let (cluster, client) = Cluster::single(&[]).await;
     let module = upload(&client, "rkv-example-seats").await;
     let add = ["machine", "add", "seats", &module];

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn inline_and_shared_keys_return_their_bytes() {
+    fn a_key_keeps_its_bytes_whether_stored_inline_or_on_the_heap() {
         for length in 0..2 * INLINE_BYTES {
             let bytes = vec![b'k'; length];
             let key = Key::from(bytes.as_slice());

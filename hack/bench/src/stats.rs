@@ -69,13 +69,13 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_counted_from_the_first_when_there_is_no_snapshot() {
+    fn without_a_snapshot_all_log_entries_count_as_entries_since_the_snapshot() {
         assert_eq!(stats("9", "null").entries_behind_snapshot(), 10);
         assert_eq!(stats("null", "null").entries_behind_snapshot(), 0);
     }
 
     #[test]
-    fn entries_behind_snapshot_excludes_the_last_entry_of_the_snapshot() {
+    fn the_count_of_log_entries_since_a_snapshot_excludes_its_last_included_entry() {
         assert_eq!(stats("9", "9").entries_behind_snapshot(), 0);
         assert_eq!(stats("9", "4").entries_behind_snapshot(), 5);
     }

@@ -86,7 +86,7 @@ pub(crate) fn run(runtime: &Runtime, args: &Args) -> anyhow::Result<()> {
 /// Runs a line. Ctrl-C ends the command, not the shell.
 fn execute(runtime: &Runtime, shell: &Connect, line: &str) -> anyhow::Result<()> {
     let Some(words) = shlex::split(line) else {
-        bail!("a quote is not closed");
+        bail!("the line was not run, because a quote is not closed");
     };
     if words.is_empty() {
         return Ok(());

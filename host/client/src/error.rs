@@ -14,21 +14,21 @@ pub(crate) const RESPONSE_GONE: &str = "its response is no longer kept";
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The address of a node is malformed.
-    #[error("{0} is not HOST:PORT, with https:// in front for TLS")]
+    #[error("{0} is not HOST:PORT or, for TLS, https://HOST:PORT")]
     Address(String),
     /// The CA certificates cannot be used.
-    #[error("these are no CA certificates: {0}")]
+    #[error("cannot use the CA certificates: {0}")]
     Ca(String),
     /// The certificate of the client cannot be used.
-    #[error("this is no certificate with its key: {0}")]
+    #[error("cannot use the client certificate and its key: {0}")]
     Certificate(String),
     /// The method or the path given to [`Client::api`](crate::Client::api) is malformed.
     #[error(
-        "this is no request of HTTP: a method, and a path that begins with / and is percent-encoded: {0}"
+        "invalid HTTP request: expected a valid method, and a percent-encoded path that begins with /: {0}"
     )]
     Request(String),
     /// The client has no addresses.
-    #[error("no address of a node is known")]
+    #[error("no address of a node is known: give the client at least one address as HOST:PORT")]
     NoNodes,
     /// The cluster refused the request and would refuse it again. No earlier attempt of it has had an effect.
     #[error("{node} refused the request: {}", .problem.detail)]

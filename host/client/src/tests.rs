@@ -224,7 +224,7 @@ async fn requests_use_the_url_path_of_the_selected_state_machine() {
 }
 
 #[tokio::test]
-async fn trial_returns_the_replay_results_of_the_dry_run() {
+async fn a_module_dry_run_returns_the_results_of_replaying_recent_commands() {
     const REFUSED: &str = r#"{"accepted":false,"reason":"no","state_bytes":9,"elapsed_ms":1,"state_changed":false,
         "stops":[{"kind":"state","text":"no"}]}"#;
     const REPLAYED: &str = r#"{"accepted":true,"reason":null,"state_bytes":9,"elapsed_ms":1,"state_changed":false,
@@ -247,7 +247,7 @@ async fn trial_returns_the_replay_results_of_the_dry_run() {
 }
 
 #[tokio::test]
-async fn a_health_check_is_not_repeated() {
+async fn a_failed_health_check_returns_its_error_without_a_retry() {
     let ill =
         node(|_, _| (StatusCode::SERVICE_UNAVAILABLE, "[-]disk failed: full\n").into_response());
     let ill = ill.await;

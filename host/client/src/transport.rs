@@ -335,7 +335,7 @@ fn distrust(error: &rustls::Error) -> Option<String> {
     let what = match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             return Some(format!(
-                "{error}: this client does not have the CA of the node, or has it from before a rotation"
+                "{error}: this client does not have the CA of the node, or has it from before a rotation. `rkv` takes the CA with --cacert"
             ));
         }
         rustls::Error::InvalidCertificate(_) => return Some(error.to_string()),

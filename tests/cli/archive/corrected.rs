@@ -102,7 +102,7 @@ async fn a_wrong_fee_is_corrected_after_ten_thousand_transfers() {
 }
 
 #[tokio::test]
-async fn a_repair_adds_and_deletes_rows_and_refuses_exports_with_different_counters() {
+async fn machine_repair_applies_the_difference_between_two_exports_and_skips_rows_changed_since() {
     let (cluster, archive) = (Cluster::start(1).await, Archive::in_folder());
     cluster
         .client(1)

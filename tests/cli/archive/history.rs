@@ -190,7 +190,7 @@ impl History {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_folder_archive_restores_to_the_cluster_digests_at_fifty_log_positions() {
+async fn restoring_from_a_folder_archive_reproduces_the_cluster_state_at_fifty_log_positions() {
     let mut history = History::begin(Archive::in_folder(), 1).await;
     for round in 0..50 {
         history.round(round).await;
@@ -200,7 +200,7 @@ async fn a_folder_archive_restores_to_the_cluster_digests_at_fifty_log_positions
 
 #[tokio::test]
 #[ignore = "needs SeaweedFS"]
-async fn an_s3_archive_restores_to_the_cluster_digests_at_fifty_log_positions_after_an_outage() {
+async fn restoring_from_an_s3_archive_reproduces_the_cluster_state_despite_an_s3_outage() {
     let mut server = Server::start().await;
     let mut history = History::begin(server.archive(), 2).await;
     for round in 0..50 {

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn export_and_failure_replay_from_an_archive_match_the_live_results_at_that_index() {
+async fn exporting_state_or_replaying_a_failed_call_from_an_archive_matches_the_live_cluster() {
     let (mut cluster, mut archive) = (Cluster::start(1).await, Archive::in_folder());
     let nodes = addresses(&cluster);
     let _archiver = archive.begin(&cluster).await;

@@ -25,7 +25,7 @@ async fn the_guide_examples_for_built_in_and_scripted_rules_work() {
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
-async fn the_rule_in_python_refuses_a_second_use_of_an_address() {
+async fn the_guides_python_write_rule_refuses_a_duplicate_address() {
     follow(
         section(GUIDE, PYTHON),
         "addresses.wasm",
@@ -36,7 +36,7 @@ async fn the_rule_in_python_refuses_a_second_use_of_an_address() {
 
 #[tokio::test]
 #[ignore = "needs a minute to compile"]
-async fn the_template_in_rust_passes_its_test_and_refuses_a_low_port() {
+async fn the_rust_write_rule_template_passes_its_test_and_refuses_a_port_value_below_1024() {
     let (cluster, place) = (Cluster::start(1).await, place_with_build_cache("ports"));
     let script = format!(
         "export CARGO_TARGET_DIR=$PWD/target\n{}",

@@ -38,7 +38,7 @@ fn expect_no_full_disk(cluster: &Cluster) {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn deleting_a_quarter_of_the_keys_frees_full_disks_despite_a_rollback_state() {
+async fn deleting_keys_frees_a_full_disk_even_while_the_previous_state_is_kept_for_a_rollback() {
     let mut cluster = Cluster::empty(&[]);
     let _disks = [1, 2, 3].map(|id| SmallDisk::mount(&cluster.data_dir(id), DISK_MIB));
     cluster.grow_to(3).await;
@@ -82,7 +82,7 @@ async fn deleting_a_quarter_of_the_keys_frees_full_disks_despite_a_rollback_stat
 /// Each of these commands frees old values, which the rollback state copies.
 #[tokio::test]
 #[ignore = "needs root"]
-async fn concurrent_deletes_do_not_overcommit_the_disk_space_for_rollback_copies() {
+async fn concurrent_deletes_do_not_fill_the_disk_with_old_values_kept_for_a_rollback() {
     let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB, &[]).await;
     let (client, mut writers) = (cluster.client(1), Writer::all());
     raise_quota(&cluster).await;
@@ -335,7 +335,7 @@ async fn a_module_upload_is_refused_if_the_disk_lacks_space() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_memory_machine_stops_growing_while_its_snapshots_still_fit() {
+async fn an_in_memory_state_machine_refuses_writes_before_its_snapshots_outgrow_the_disk() {
     let (mut cluster, _disk) = Cluster::start_on_disk(DISK_MIB / 2, &[]).await;
     let client = cluster.client(1);
     let module = client.upload("rkv-kv").await.expect(201).module();
@@ -356,7 +356,7 @@ async fn a_memory_machine_stops_growing_while_its_snapshots_still_fit() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn root_can_empty_a_memory_machine_that_small_commands_have_filled() {
+async fn root_can_delete_the_rows_of_an_in_memory_state_machine_that_reached_the_disk_limit() {
     let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB / 2, &[]).await;
     let client = cluster.client(1);
     let module = client.upload("rkv-rows").await.expect(201).module();

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn parsing_a_hello_returns_the_sender_id_and_preserves_all_bytes() {
+    async fn parsing_a_peer_handshake_returns_the_sender_id_and_preserves_all_bytes() {
         for (id, varint) in [(3, &[3][..]), (300, &[0xac, 0x02])] {
             let bytes = hello(varint);
             let longer = [&bytes[..], b"more"].concat();
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_http_request_is_rejected_as_a_hello() {
+    async fn an_http_request_is_not_accepted_as_a_peer_handshake() {
         let mut stream = &b"GET / HTTP/1.1\r\nhost: somewhere\r\n\r\n"[..];
         assert!(sender(&mut stream).await.is_err());
     }

@@ -122,7 +122,7 @@ async fn the_state_before_a_bad_activation_is_restorable_after_a_fix_and_a_rollb
 }
 
 #[tokio::test]
-async fn a_state_kept_by_a_rollback_stays_restorable_beyond_the_normal_size_limit() {
+async fn the_state_replaced_by_a_rollback_stays_restorable_beyond_the_normal_size_limit() {
     let mut cluster = Cluster::start_failing(1, &[], SMALL_LIMITS).await;
     let client = cluster.client(1);
     let next = client.upload("next-store").await.module();
@@ -144,7 +144,7 @@ async fn a_state_kept_by_a_rollback_stays_restorable_beyond_the_normal_size_limi
 }
 
 #[tokio::test]
-async fn at_the_kept_state_limit_a_reset_needs_a_deletion_or_force() {
+async fn a_reset_needs_force_or_a_deletion_once_the_limit_of_retained_old_states_is_reached() {
     let cluster = Cluster::start_failing(1, &[], SMALL_LIMITS).await;
     let client = cluster.client(1);
     let reset = format!(
@@ -172,7 +172,7 @@ async fn at_the_kept_state_limit_a_reset_needs_a_deletion_or_force() {
 }
 
 #[tokio::test]
-async fn a_removed_machine_keeps_its_file_until_its_state_is_deleted() {
+async fn the_data_file_of_a_removed_machine_stays_until_its_retained_state_is_deleted() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let folder = cluster.data_dir(1).join("maps");
     let files = || {
@@ -224,7 +224,7 @@ async fn a_removed_machine_keeps_its_file_until_its_state_is_deleted() {
 }
 
 #[tokio::test]
-async fn a_damaged_kept_state_is_reported_and_does_not_stop_its_machine() {
+async fn a_damaged_retained_old_state_is_reported_and_does_not_stop_its_machine() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     client.put("row", "old").await;
     let mut maps = std::fs::read_dir(cluster.data_dir(1).join("maps")).expect("a folder");
@@ -250,7 +250,7 @@ async fn a_damaged_kept_state_is_reported_and_does_not_stop_its_machine() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_kept_state_expires_on_every_node_after_its_retention_period() {
+async fn the_retained_state_of_a_removed_machine_expires_on_every_node() {
     let mut cluster = Cluster::start_failing(3, &[], "short-week=return").await;
     let client = cluster.leader_client().await;
     client.add_guest("side", "next-store").await;
@@ -265,7 +265,7 @@ async fn a_kept_state_expires_on_every_node_after_its_retention_period() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_full_disk_does_not_delete_a_kept_state_and_write_errors_suggest_removal() {
+async fn on_a_full_disk_a_retained_old_state_survives_and_write_errors_suggest_deleting_it() {
     let (cluster, disk) = Cluster::start_on_disk(200, &[]).await;
     let client = cluster.client(1);
     let next = client.upload("next-store").await.module();

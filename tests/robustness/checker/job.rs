@@ -67,12 +67,12 @@ mod tests {
     }
 
     #[test]
-    fn a_take_sent_before_the_job_finished_may_be_answered_afterwards() {
+    fn a_job_claim_sent_before_the_job_finished_may_succeed_afterwards() {
         assert_eq!(done_with_token_7().take(0, 20, 5), Ok(()));
     }
 
     #[test]
-    fn taking_a_finished_job_is_a_violation_with_any_token() {
+    fn claiming_a_finished_job_is_a_violation_with_any_fencing_token() {
         for (invoked, token) in [(15, 5), (15, 7), (15, 9), (0, 7), (0, 9)] {
             assert!(done_with_token_7().take(invoked, 20, token).is_err());
         }

@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn concurrent_answers_may_have_any_order() {
+    fn concurrent_requests_may_return_revisions_in_any_order() {
         let history = [
             moment(0, 9, 5, true),
             moment(1, 8, 4, true),

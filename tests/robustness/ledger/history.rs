@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn acknowledged_payments_must_be_visible_and_payments_of_unknown_outcome_may_be() {
+    fn balances_must_include_acknowledged_payments_and_may_include_unanswered_ones() {
         let payments = [payment(0, Some(1)), payment(2, None), payment(10, Some(20))];
         for (at, coins) in [(5, 1), (5, 2), (15, 1), (15, 3), (30, 2), (30, 3)] {
             assert_eq!(validate(&payments, &[reading(at, coins)]), Ok(()), "{at}");
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_coin_that_was_visible_must_not_disappear() {
+    fn a_payment_seen_by_one_read_and_missing_from_a_later_read_is_a_violation() {
         let payments = [payment(0, None)];
         assert_eq!(validate(&payments, &[reading(5, 0), reading(9, 1)]), Ok(()));
         let found = validate(&payments, &[reading(5, 1), reading(9, 0)]);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_total_is_found() {
+    fn a_wrong_sum_of_account_balances_is_detected() {
         let mut reading = reading(5, 0);
         reading.balances.insert("thief".to_owned(), 7);
         assert!(validate(&[], &[reading]).is_err_and(|found| found.contains("total")));

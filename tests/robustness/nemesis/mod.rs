@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_repeats_the_order_and_each_round_has_every_fault() {
+    fn the_same_seed_gives_the_same_fault_order_and_a_round_includes_every_fault() {
         let rounds = || {
             let mut random = fastrand::Rng::with_seed(5);
             [Fault::round(&mut random), Fault::round(&mut random)]

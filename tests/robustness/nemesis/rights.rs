@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_entirely_within_a_revoked_period_is_a_violation_but_an_overlap_is_not() {
+    fn a_successful_write_is_a_violation_only_if_permission_was_revoked_for_its_whole_duration() {
         assert_eq!(validate(&additions(), &[0..6, 7..9], 1), Ok(()));
         assert!(validate(&additions(), &[0..2, 4..9], 1).is_err());
     }

@@ -73,7 +73,7 @@ async fn try_all(service: &str, load: impl AsyncFn(&Users), changes: Vec<Change>
 
 #[tokio::test]
 #[ignore = "needs a minute to compile"]
-async fn ship_tells_bugs_from_harmless_changes() {
+async fn the_ship_command_distinguishes_bugs_from_harmless_changes_in_rust_services() {
     let long_hold = bug("hold", "the limit is a minimum", ".min(600)", ".max(600)");
     let sold_twice = bug(
         "buy",

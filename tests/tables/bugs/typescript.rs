@@ -30,7 +30,7 @@ async fn try_all(service: &str, source: &str, load: impl AsyncFn(&Users), change
 }
 
 #[tokio::test]
-async fn ship_tells_bugs_from_harmless_changes_in_seats() {
+async fn the_ship_command_distinguishes_bugs_from_harmless_changes_in_the_seats_service() {
     let changes = vec![
         bug(
             "hold",
@@ -109,7 +109,8 @@ const WITH_MAIL: [(&str, &str); 7] = [
 ];
 
 #[tokio::test]
-async fn ship_tells_bugs_from_harmless_changes_in_seats_with_mail() {
+async fn the_ship_command_distinguishes_bugs_from_harmless_changes_in_the_seats_service_with_mail()
+{
     let changes = vec![
         bug(
             "buy",
@@ -145,7 +146,7 @@ async fn ship_tells_bugs_from_harmless_changes_in_seats_with_mail() {
 }
 
 #[tokio::test]
-async fn ship_tells_bugs_from_harmless_changes_in_billing() {
+async fn the_ship_command_distinguishes_bugs_from_harmless_changes_in_the_billing_service() {
     let changes = vec![
         bug(
             "subscribe",
@@ -204,7 +205,7 @@ async fn ship_tells_bugs_from_harmless_changes_in_billing() {
 }
 
 #[tokio::test]
-async fn ship_tells_bugs_from_harmless_changes_in_ledger() {
+async fn the_ship_command_distinguishes_bugs_from_harmless_changes_in_the_ledger_service() {
     let changes = vec![
         bug(
             "transfer",

@@ -106,7 +106,7 @@ async fn a_package_is_accepted_with_a_nodejs_feature_check_or_an_explicit_allow_
 
 #[tokio::test]
 #[ignore = "needs Node and npm packages"]
-async fn a_package_that_is_not_installed_is_named() {
+async fn the_build_error_for_a_missing_package_suggests_its_npm_install_command() {
     let project = Project::new(HARMLESS);
     project.write_service(
         "import { other } from '@absent/other/part';",
@@ -136,7 +136,7 @@ fn a_project_without_esbuild_is_told_to_install_it() {
 
 #[tokio::test]
 #[ignore = "needs Node and npm packages"]
-async fn a_package_that_throws_while_it_loads_is_named() {
+async fn the_build_error_names_a_package_that_throws_while_loading() {
     let project = Project::new("export const work = () => 1; throw new Error('no licence');");
     assert_contains!(
         project.build(1).await,

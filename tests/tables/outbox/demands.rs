@@ -57,7 +57,7 @@ async fn a_rejected_message_is_retried_if_the_outbox_has_no_rejection_handler() 
 
 #[tokio::test]
 #[ignore = "needs a minute to compile"]
-async fn a_402_response_is_passed_to_the_service_and_a_400_response_is_retried() {
+async fn a_relay_reports_a_402_to_the_service_as_a_final_failure_but_retries_a_400() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tables/typescript/shop.ts");
@@ -181,7 +181,7 @@ async fn a_self_signed_receiver_is_reached_through_a_tunnel() {
 }
 
 #[tokio::test]
-async fn the_call_permission_does_not_grant_access_to_outboxes() {
+async fn permission_to_call_a_service_does_not_grant_access_to_its_outboxes() {
     let cluster = start_post(1, &[]).await;
     let nodes = addresses(&cluster);
     let run = async |line: &str, code| warned(&nodes, &Vec::from_iter(line.split(' ')), code).await;

@@ -62,7 +62,7 @@ async fn charge(cluster: &Cluster, receiver: &Receiver, runs: usize) {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn each_order_is_charged_once_through_ship_guard_and_rollbacks() {
+async fn each_order_is_charged_once_across_deployments_and_automatic_and_manual_rollbacks() {
     let mut cluster = Cluster::start_electing(3, &[]).await;
     let receiver = Receiver::start(|_| Some((OK, String::new()))).await;
     add_shop(&cluster).await;

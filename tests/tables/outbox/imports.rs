@@ -62,7 +62,7 @@ async fn a_merge_import_needs_confirmation_while_messages_await_replies() {
 }
 
 #[tokio::test]
-async fn a_dry_run_tells_that_an_outbox_cannot_be_replaced_alone() {
+async fn an_import_dry_run_refuses_to_replace_only_an_outbox_table() {
     let cluster = start_post(1, &[]).await;
     said(&cluster, r#"machine call post ask {"numbers":[1]}"#, 0).await;
     let export = said(&cluster, "machine export post", 0).await;

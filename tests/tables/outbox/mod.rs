@@ -148,7 +148,7 @@ async fn a_hundred_thousand_messages_arrive_in_order() {
 }
 
 #[tokio::test]
-async fn bad_answers_end_as_dead_letters_which_are_visible_and_can_be_retried() {
+async fn messages_whose_delivery_keeps_failing_become_dead_letters_that_can_be_retried() {
     let cluster = start_post(1, &[]).await;
     let client = cluster.client(1);
     let nodes = addresses(&cluster);

@@ -75,7 +75,7 @@ async fn ship_rejects_a_service_that_keeps_state_in_a_closure() {
 
 #[tokio::test]
 #[ignore = "needs Node and TypeScript"]
-async fn a_generated_client_is_typed_and_exact_and_fails_over() {
+async fn a_program_can_call_services_through_their_generated_typescript_clients() {
     let (cluster, client) = start(1, &[]).await;
     add_script(&client, "hazards", "hazards.ts", "").await;
     let (nodes, folder) = (addresses(&cluster), cluster.folder());
@@ -88,7 +88,7 @@ async fn a_generated_client_is_typed_and_exact_and_fails_over() {
 
 #[tokio::test]
 #[ignore = "needs Node and TypeScript"]
-async fn a_generated_client_consumes_an_outbox_and_a_declined_card_reaches_the_service() {
+async fn a_generated_client_consumes_an_outbox_and_reports_a_rejection_to_the_service() {
     let cluster = Cluster::start(1).await;
     let script = file("shop.ts");
     let add = ["machine", "add", "shop", &script, "--unchecked"];

@@ -158,7 +158,7 @@ async fn a_new_index_is_maintained_while_calls_are_replayed() {
 }
 
 #[tokio::test]
-async fn a_reply_function_that_throws_stops_ship_and_counts_as_an_exception() {
+async fn an_outbox_reply_handler_that_throws_blocks_deployment_and_counts_as_a_failed_call() {
     let shop = Shop::start(&[]).await;
     let client = shop.0.client(1);
     let deliver = async |id: u32| {

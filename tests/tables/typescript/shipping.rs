@@ -18,7 +18,7 @@ fn version(cluster: &Cluster, file: &str, body: &str) -> String {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn a_version_that_throws_is_stopped_or_switched_back() {
+async fn a_service_version_that_throws_is_refused_at_deployment_or_rolled_back() {
     let cluster = Cluster::start(1).await;
     let good = version(&cluster, "good.ts", "");
     let undefined = version(&cluster, "undefined.ts", "missing(n);");

@@ -79,7 +79,7 @@ async fn switch(client: &Client, machine: &str, to_script: bool) {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn nothing_is_lost_and_each_language_fires_the_timers_of_the_other() {
+async fn switching_a_service_between_rust_and_typescript_loses_no_writes_or_timers() {
     let (mut cluster, client) = start(3, &[]).await;
     client.add_guest("billing", "billing-ts").await;
     let nodes = addresses(&cluster);

@@ -65,7 +65,7 @@ fn an_order_can_be_cancelled_or_shipped_only_once() {
 }
 
 #[test]
-fn reservations_expire_in_steps_and_leave_nothing_behind() {
+fn reservations_expire_100_per_tick_and_return_their_stock() {
     let mut host = stocked();
     run(&mut host, reserve("late", json!({"bolt": 1}), 100)).unwrap();
     for order in 0..150 {

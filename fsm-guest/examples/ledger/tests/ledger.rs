@@ -142,7 +142,7 @@ fn refused_commands_have_the_documented_codes_and_change_nothing() {
 }
 
 #[test]
-fn the_total_is_limited_to_exact_json_numbers() {
+fn a_deposit_is_refused_if_the_total_would_exceed_the_largest_exact_json_integer() {
     let mut ledger = ledger_of(&[r#"{"open":{"account":"alice"}}"#]);
     let all = format!(
         r#"{{"deposit":{{"account":"alice","amount":{}}}}}"#,

@@ -49,7 +49,7 @@ fn a_write_over_a_quota_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn keys_over_a_new_quota_stay_and_may_shrink() {
+fn a_value_over_a_newly_set_quota_can_shrink_but_not_grow() {
     let mut store = Host::<LimitedStore>::new();
     assert_eq!(put(&mut store, "a/1", "long value"), Ok(()));
     assert_eq!(put(&mut store, "quota/a/", "bytes=5"), Ok(()));
@@ -99,7 +99,7 @@ fn an_activation_counts_keys_written_by_the_bundled_store_against_quotas() {
 }
 
 #[test]
-fn the_counters_equal_those_of_a_restored_snapshot_even_if_the_history_is_discarded() {
+fn quota_usage_counters_match_those_restored_from_a_snapshot_when_no_history_is_kept() {
     let mut store = Host::<LimitedStore>::new();
     // So small that each command discards the whole history.
     store.set_quota(1_000);

@@ -235,7 +235,7 @@ fn check_free_numbers(map: &Map) -> usize {
 }
 
 #[test]
-fn heap_and_stored_stores_agree_on_random_requests_and_compaction_leaves_no_garbage() {
+fn the_in_memory_and_disk_backed_stores_agree_on_random_requests() {
     let mut most_free = 0;
     for seed in 0..16 {
         let mut client = Client::default();

@@ -286,7 +286,7 @@ fn a_lease_deletes_its_keys_when_its_time_is_over() {
 }
 
 #[test]
-fn add_changes_an_integer_value_and_refuses_text_and_overflow() {
+fn the_add_command_increments_an_integer_value_and_refuses_text_and_overflow() {
     let mut store = Client::default();
     let add = |store: &mut Client, key: &str, delta| {
         let key = key.into();

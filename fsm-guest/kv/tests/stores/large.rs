@@ -183,7 +183,7 @@ fn run_without_wake(client: &mut Client, index: u64, kind: Kind) {
 }
 
 #[test]
-fn an_activation_extends_leases_after_a_clock_pause_even_if_the_overdue_lease_is_revoked() {
+fn module_activation_extends_leases_after_a_clock_pause_even_if_an_overdue_one_is_revoked() {
     let mut client = Client::default();
     client.grant(1, 1).unwrap();
     client.grant(2, 15).unwrap();

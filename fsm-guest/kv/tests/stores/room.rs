@@ -155,7 +155,7 @@ fn a_compaction_frees_values_deleted_by_the_newest_revision_even_far_below_the_q
 }
 
 #[test]
-fn an_activation_frees_space_in_a_store_that_is_full_of_history() {
+fn activating_a_module_frees_space_in_a_store_that_is_full_of_history() {
     let mut node = Node::full_of_history(400);
     let now = testing::context(node.index);
     node.host = node.host.activate::<StoredStore>(&now).unwrap();

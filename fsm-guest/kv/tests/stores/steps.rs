@@ -77,7 +77,7 @@ fn history(client: &Client) -> u64 {
 }
 
 #[test]
-fn a_burst_of_writes_runs_one_full_expiry_step_and_ticks_expire_the_remaining_keys() {
+fn a_burst_of_writes_expires_one_full_batch_of_keys_and_leaves_the_rest_to_ticks() {
     let mut client = overdue(4_000);
     for _ in 0..200 {
         client.now_ms += 1;
@@ -96,7 +96,7 @@ fn a_burst_of_writes_runs_one_full_expiry_step_and_ticks_expire_the_remaining_ke
 }
 
 #[test]
-fn repeated_refused_commands_run_only_small_expiry_steps() {
+fn repeated_refused_commands_expire_only_small_batches_of_keys() {
     let mut client = overdue(2_000);
     for _ in 0..20 {
         assert_eq!(

@@ -49,7 +49,7 @@ fn a_put_and_a_get_take_few_storage_calls() {
 }
 
 #[test]
-fn a_range_query_counts_beyond_max_visited_only_if_the_count_fits_max_counted() {
+fn a_range_query_counts_keys_past_its_scan_limit_only_if_all_fit_its_count_limit() {
     let mut client = Client::default();
     fill(&mut client, 1, 0);
     let piece = |max_counted: u64| {

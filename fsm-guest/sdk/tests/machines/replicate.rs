@@ -113,13 +113,13 @@ fn a_refused_command_that_changes_the_state_is_detected() {
 
 #[test]
 #[should_panic(expected = "after snapshots and restarts")]
-fn a_reply_that_depends_on_unsaved_data_is_detected() {
+fn a_command_reply_that_depends_on_data_missing_from_the_snapshot_is_detected() {
     let _ = run::<REPLIES_DEPEND_ON_UNSAVED_DATA>();
 }
 
 #[test]
 #[should_panic(expected = "query")]
-fn an_answer_that_depends_on_unsaved_data_is_detected() {
+fn a_query_result_that_depends_on_data_missing_from_the_snapshot_is_detected() {
     let _ = run::<ANSWERS_DEPEND_ON_UNSAVED_DATA>();
 }
 

@@ -63,7 +63,7 @@ fn keys(pairs: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Vec<String> {
 }
 
 #[test]
-fn a_failure_or_a_panic_undoes_writes_events_and_the_wake_time() {
+fn a_refused_or_panicking_command_rolls_back_its_writes_events_and_timer() {
     let mut host = Host::<Words>::new();
     host.apply(at(1), "+a +b @9").response.unwrap();
     let before: Vec<_> = host.map().scan(Span::all()).collect();
@@ -78,7 +78,7 @@ fn a_failure_or_a_panic_undoes_writes_events_and_the_wake_time() {
 }
 
 #[test]
-fn a_trapping_wake_is_tried_three_times_and_its_writes_survive_a_refused_command() {
+fn a_timer_handler_that_traps_is_tried_three_times_and_then_pauses_until_an_activation() {
     let mut host = Host::<Words>::new();
     host.apply(at(1), "+trap1 +trap2 @5");
     assert_eq!(host.tick(at(4)), []);
@@ -152,7 +152,7 @@ impl StoredMachine for Moving {
 }
 
 #[test]
-fn a_migration_visits_each_pair_once_and_the_old_module_refuses_the_new_schema() {
+fn a_migration_visits_each_key_once_and_the_old_module_refuses_the_new_schema() {
     let mut old = Host::<Words>::new();
     old.apply(at(1), "+a +k +k1 +k2 +k3 +k4 +z");
     let mut new = old.activate::<Moving>(&at(2)).unwrap();

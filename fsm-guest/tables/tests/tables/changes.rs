@@ -21,7 +21,7 @@ fn seven() -> u8 {
 version!(more { #[key] pub id: u32, pub count: u16, pub note: Option<String>, #[serde(default = "seven")] pub level: u8 });
 
 #[test]
-fn a_new_field_needs_no_rewrite_and_outlasts_a_rollback() {
+fn a_new_field_reads_as_its_default_in_old_rows_and_its_values_survive_a_rollback() {
     let mut new = base().activate::<more::V>().unwrap();
     assert_eq!(
         new.schema()["changes"],
@@ -45,7 +45,7 @@ version!(bare { #[key] pub id: u32 });
 version!(defaulted { #[key] pub id: u32, #[serde(default)] pub count: u16 });
 
 #[test]
-fn a_removed_field_keeps_its_values_and_can_be_re_added_if_in_all_rows_or_defaulted() {
+fn a_removed_field_can_be_restored_with_its_values_unless_required_and_missing_from_a_row() {
     let mut test = base().activate::<bare::V>().unwrap();
     assert_eq!(
         test.schema()["way_back"],
@@ -183,7 +183,7 @@ version!(indexed { #[key] pub id: u32, #[index] pub count: u16 });
 version!(unique { #[key] pub id: u32, #[unique] pub count: u16 });
 
 #[test]
-fn an_index_of_a_small_table_is_built_and_deleted_at_once() {
+fn an_index_of_a_small_table_is_built_or_dropped_during_the_activation() {
     let mut test = base().activate::<indexed::V>().unwrap();
     let with_count = |test: &Test<indexed::V>, count: u16| {
         test.read(|db| db.find(indexed::Item::BY_COUNT, count).unwrap().count())
@@ -200,7 +200,7 @@ version!(dated { #[key] pub id: u32, pub end: Option<Steady> });
 version!(timed { #[key] pub id: u32, #[timer(end)] pub end: Option<Steady> } fn end(tx: &mut Tx, row: Item) -> Result<()> { tx.delete(&row) });
 
 #[test]
-fn a_new_timer_runs_for_the_stored_rows() {
+fn a_timer_added_by_a_new_version_fires_for_existing_rows() {
     let test = dated::V::with_json([json!({"id": 1, "end": 5})]);
     let mut test = test.activate::<timed::V>().unwrap();
     test.advance(Duration::from_millis(5));

@@ -49,7 +49,7 @@ fn jobs(test: &mut Test<impl rkv_tables::Service>) -> Value {
 }
 
 #[test]
-fn the_plan_names_a_row_that_would_lose_a_value_and_asks_for_confirmation_only_once() {
+fn an_activation_names_a_row_that_would_lose_a_value_and_asks_for_confirmation_only_once() {
     assert_eq!(objection::<strict::V>(&with_rows(2, "c@d")), "");
     for email in ["lost", "Changed@b"] {
         let asked = with_rows(2, email).activate::<strict::V>().unwrap();
@@ -107,7 +107,7 @@ fn a_call_does_not_convert_a_part_of_a_row() {
 }
 
 #[test]
-fn reactivating_a_large_table_of_types_known_to_be_lossless_starts_no_check_job() {
+fn reactivation_skips_the_background_row_check_for_types_that_cannot_lose_data() {
     version!(plain { #[key] pub id: u32, pub lines: Vec<Line>, pub any: std::collections::BTreeMap<String, Value> }
         #[data] #[derive(Debug, Clone, PartialEq)]
         #[serde(tag = "kind")]

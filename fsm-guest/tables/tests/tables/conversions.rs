@@ -67,7 +67,7 @@ fn indexed_fields_are_converted_in_every_row() {
 }
 
 #[test]
-fn an_unknown_field_in_the_old_type_is_refused_and_unread_fields_are_reported_as_lost() {
+fn a_conversion_that_reads_a_field_no_row_has_is_refused_and_unread_fields_are_reported() {
     version!(forgetful (version = 2, from = Old) { #[key] pub id: u32 }
         #[data] pub struct Old { id: u32, amount: u32 }
         conversion!(|old| Self { id: old.id });
@@ -113,7 +113,7 @@ fn a_conversion_that_duplicates_a_unique_value_or_changes_a_key_is_refused_or_fa
 
 #[test]
 #[ignore = "needs much time"]
-fn a_field_dropped_by_a_replacement_conversion_is_reported_as_lost_once() {
+fn replacing_a_conversion_with_one_that_drops_a_field_reports_the_loss_only_once() {
     version!(second (version = 2, from = Old) { #[key] pub id: u32, #[index] pub amount: u32, #[unique] pub code: Option<u32> }
         #[data] pub struct Old { id: u32, amount: u32, code: Option<u32> }
         conversion!(|Old { id, amount, code }| Self { id, amount, code });

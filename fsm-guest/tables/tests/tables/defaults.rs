@@ -93,7 +93,7 @@ retrying!(thrice_in_full, 3);
 retrying!(twice, 2);
 
 #[test]
-fn a_field_may_stop_being_skipped_but_the_default_of_a_tuple_field_cannot_change() {
+fn a_default_valued_field_may_start_being_serialized_but_a_tuple_default_cannot_change() {
     let test = Test::<thrice::V>::new()
         .activate::<thrice_in_full::V>()
         .unwrap();

@@ -70,7 +70,7 @@ fn end_users_and_visitors_can_call_only_the_commands_that_allow_them() {
 }
 
 #[test]
-fn refusal_data_survives_truncation_and_cannot_be_injected_through_the_message() {
+fn json_details_of_an_error_survive_truncation_and_cannot_be_forged_by_its_message() {
     let long = refuse_with::<()>(10, "é\u{1e}".repeat(2_000), &json!({"seat": "A1"})).unwrap_err();
     assert!(long.message.len() <= 1_000);
     assert_eq!(text_and_data(&long).1, Some(r#"{"seat":"A1"}"#));

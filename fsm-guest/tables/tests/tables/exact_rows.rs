@@ -39,7 +39,7 @@ fn a_row_of_scalars_skips_the_read_back_check_and_round_trips_exactly() {
 }
 
 #[test]
-fn nested_options_cfg_attr_and_shadowed_type_names_keep_the_read_back_check() {
+fn rows_with_nested_options_cfg_attr_or_shadowed_types_are_still_round_trip_checked() {
     #[table(items)]
     struct Nested {
         #[key]

@@ -108,7 +108,7 @@ fn the_key_of_a_flattened_map_can_be_borrowed() {
 }
 
 #[test]
-fn a_flattened_map_can_be_none_or_have_a_key_named_like_a_field_of_an_absent_option() {
+fn a_flattened_map_key_may_match_a_field_name_of_an_absent_flattened_option() {
     version!(open { #[key] pub id: u8, pub all: Vec<Open> }
         #[data] #[derive(Debug, Clone, PartialEq)]
         pub struct Open { #[serde(flatten)] pub pay: Option<Pay>, #[serde(flatten)] pub rest: Option<BTreeMap<String, u8>> }

@@ -20,7 +20,7 @@ fn large() -> Test<base::V> {
 }
 
 #[test]
-fn an_index_is_built_in_steps_and_only_then_used_or_made_unique() {
+fn an_index_cannot_be_queried_or_made_unique_until_its_background_build_ends() {
     let base = large();
     refusal::<unique::V>(&base).assert_contains("ship it as an `#[index]` first");
     let mut test = base.activate::<indexed::V>().unwrap();
@@ -42,7 +42,7 @@ fn an_index_is_built_in_steps_and_only_then_used_or_made_unique() {
 }
 
 #[test]
-fn a_job_pauses_at_the_quota() {
+fn a_background_index_build_pauses_at_the_storage_quota_and_resumes_when_it_is_raised() {
     let mut test = large().activate::<indexed::V>().unwrap();
     let used = test.used_bytes();
     test.host().set_quota(used * 12 / 10);

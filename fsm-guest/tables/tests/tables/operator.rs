@@ -81,7 +81,7 @@ fn an_operator_put_validates_rows_and_updates_indexes_and_timers() {
 }
 
 #[test]
-fn a_row_with_a_tag_is_written_only_if_the_stored_row_has_that_tag() {
+fn an_operator_write_with_an_etag_succeeds_only_if_the_stored_row_has_that_etag() {
     let mut test = club();
     let tag = rkv_tuple::tag(&test.host().map().get(b"\x15\x01\x15\x01").unwrap());
     let edit =
@@ -163,7 +163,7 @@ fn a_corrupt_index_is_detected_and_repaired_by_a_rebuild() {
 }
 
 #[test]
-fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
+fn an_import_pauses_timers_and_blocks_reads_of_a_table_that_it_replaces() {
     let mut test = club();
     let names = |test: &mut Test<Club>| {
         test.host()
@@ -202,7 +202,7 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
 }
 
 #[test]
-fn a_running_import_blocks_other_imports_and_cannot_write_once_ended_by_resume() {
+fn a_running_import_blocks_other_imports_until_the_resume_command_aborts_it() {
     let mut test = club();
     let batch = json!({"put": {"table": "users", "import": 1, "rows": []}});
     test.begin_import(&["users"], false).unwrap();
@@ -217,7 +217,7 @@ fn a_running_import_blocks_other_imports_and_cannot_write_once_ended_by_resume()
 }
 
 #[test]
-fn a_put_check_counts_new_index_entries_of_an_existing_row_as_growth() {
+fn a_put_dry_run_counts_new_index_entries_of_an_existing_row_as_storage_growth() {
     let mut test = club();
     let rows = json!([{"id": 1, "name": "ann", "until": 90_000}]);
     let used = test.used_bytes();
@@ -267,7 +267,7 @@ fn a_duplicate_json_field_is_refused_except_inside_a_raw_value() {
 }
 
 #[test]
-fn lowering_a_counter_is_refused_without_the_lowers_flag() {
+fn lowering_an_id_counter_is_refused_unless_explicitly_allowed() {
     let mut test = club();
     let counter = |last, lowers| json!({"counter": {"last": last, "lowers": lowers}});
     test.operate(counter(50, false)).unwrap();

@@ -7,7 +7,7 @@ use crate::shorthands::*;
 use crate::{refusal, version};
 
 #[test]
-fn only_an_import_changes_a_field_of_another_version() {
+fn only_an_import_can_change_a_field_that_the_active_version_no_longer_declares() {
     version!(with { #[key] pub id: u8, pub cents: Option<Vec<u8>> });
     version!(without { #[key] pub id: u8 });
     let row = |cents| json!({"put": {"table": "items", "rows": [{"id": 1, "cents": [cents]}]}});
@@ -27,7 +27,7 @@ fn only_an_import_changes_a_field_of_another_version() {
 }
 
 #[test]
-fn an_import_checks_the_type_of_a_field_of_another_version() {
+fn an_import_checks_the_type_of_a_field_that_the_active_version_no_longer_declares() {
     version!(with { #[key] pub id: u8, pub extra: Vec<Extra> }
         #[data] #[derive(Debug, Clone, PartialEq)]
         pub enum Extra {
@@ -108,7 +108,7 @@ fn an_activation_validates_values_imported_while_their_field_was_undeclared() {
 }
 
 #[test]
-fn a_field_of_another_version_is_stored_exactly_or_refused() {
+fn a_value_for_a_field_that_is_no_longer_declared_is_stored_exactly_or_refused() {
     version!(with {
         #[key] pub id: u8, pub any: Vec<serde_json::Value>, pub counts: std::collections::BTreeMap<String, u8>, pub wide: u128,
     });

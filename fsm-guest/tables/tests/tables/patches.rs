@@ -68,7 +68,7 @@ fn a_patch_keeps_omitted_fields_and_clears_fields_set_to_null() {
 }
 
 #[test]
-fn a_wrong_patch_changes_nothing() {
+fn an_invalid_patch_is_refused_and_leaves_the_row_unchanged() {
     let mut test = auction();
     for (id, changes, code, reason) in [
         (1, json!({"titel": "a"}), MALFORMED, "unknown field `titel`"),
@@ -91,7 +91,7 @@ fn a_wrong_patch_changes_nothing() {
 }
 
 #[test]
-fn a_command_sees_which_fields_are_given() {
+fn a_patch_distinguishes_a_null_field_from_an_omitted_one() {
     let changes = Partial::<Editable>::parse(r#"{"note": null}"#).unwrap();
     assert!(changes.has("note") && !changes.has("title"));
 }

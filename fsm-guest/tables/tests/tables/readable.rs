@@ -71,7 +71,7 @@ fn with_last_emails(plain: u32, last: &[&str]) -> Test<loose::V> {
 }
 
 #[test]
-fn a_stricter_type_rebuilds_its_index_or_is_refused() {
+fn a_stricter_field_type_rebuilds_the_index_and_is_refused_if_stored_rows_violate_it() {
     for plain in [0, 10_100] {
         let mut test = with_last_emails(plain, &["Ann@x"])
             .activate::<strict::V>()

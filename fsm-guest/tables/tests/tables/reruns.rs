@@ -79,7 +79,7 @@ fn records(test: &mut Test<Biller>) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_rerun_of_a_periodic_timer_sends_the_same_message_ids_despite_other_times_and_data() {
+fn a_periodic_timer_sends_the_same_message_ids_on_two_copies_of_the_state() {
     for next in ["from now", "from due"] {
         let mut first = Test::<Biller>::new();
         arm(&mut first, 1_000, next);
@@ -109,7 +109,7 @@ fn a_timer_that_is_set_again_sends_a_new_message_id_on_every_copy_of_the_state()
 }
 
 #[test]
-fn a_timer_with_no_stored_id_record_and_its_reply_handler_send_the_same_ids_on_a_rerun() {
+fn message_ids_match_across_state_copies_even_if_the_id_record_of_the_timer_is_missing() {
     let mut first = Test::<Biller>::new();
     arm(&mut first, 1_000, "");
     let record = records(&mut first).pop().unwrap();
@@ -141,7 +141,7 @@ fn a_caller_supplied_message_id_maps_to_a_deterministic_uuid() {
 }
 
 #[test]
-fn only_a_timer_without_progress_backs_off() {
+fn a_timer_backs_off_only_if_it_keeps_firing_without_making_progress() {
     // The pauses end after 1, 3 and 7 s.
     for (next, runs, is_stalled) in [
         ("same", 6, true),

@@ -60,7 +60,7 @@ fn expect_one_run(test: &Test<impl rkv_tables::Service>, rows: usize) {
 }
 
 #[test]
-fn a_failure_is_retried_with_backoff_and_listed_until_it_succeeds() {
+fn a_failed_timer_is_retried_with_backoff_and_listed_until_it_succeeds() {
     let mut test = armed(1).activate::<late::V>().unwrap();
     test.advance(7 * SECOND);
     let next = json!({"table": "items", "timer": "at", "key": [0], "attempts": 3, "message": "not yet", "code": 10});
@@ -75,7 +75,7 @@ fn a_failure_is_retried_with_backoff_and_listed_until_it_succeeds() {
 }
 
 #[test]
-fn many_failures_do_not_delay_other_rows_and_an_activation_retries_them_at_once() {
+fn many_failing_timers_do_not_delay_others_and_an_activation_retries_them_at_once() {
     let mut test = armed(2_500);
     test.advance(100 * SECOND);
     assert_eq!(
@@ -90,7 +90,7 @@ fn many_failures_do_not_delay_other_rows_and_an_activation_retries_them_at_once(
 }
 
 #[test]
-fn a_write_cancels_a_retry_and_can_set_a_time_that_has_passed() {
+fn writing_a_row_cancels_its_timer_retry_and_a_new_time_in_the_past_still_fires() {
     let mut test = armed(2);
     test.advance(SECOND);
     let rows = [(0, None), (1, Some(Steady(5)))];
@@ -115,7 +115,7 @@ fn resume_retries_a_failed_timer_immediately() {
 
 #[test]
 #[ignore = "needs much time"]
-fn timers_wait_for_room_in_the_quota() {
+fn timers_pause_while_the_storage_quota_is_full_and_resume_when_it_is_raised() {
     let mut test = armed(2_000).activate::<hungry::V>().unwrap();
     let quota = test.used_bytes();
     test.host().set_quota(quota);
@@ -133,7 +133,7 @@ fn timers_wait_for_room_in_the_quota() {
 
 /// The host refuses a wake that grows such a map, and then pauses the clock.
 #[test]
-fn timers_do_not_grow_a_map_that_is_far_above_its_quota() {
+fn timers_add_no_data_while_storage_use_is_far_above_the_quota() {
     let mut test = armed(20).activate::<hungry::V>().unwrap();
     let used = test.used_bytes();
     test.host().set_quota(used / 2);

@@ -218,7 +218,7 @@ fn row_writes_and_deletes_emit_events_in_order() {
 }
 
 #[test]
-fn a_failed_nested_attempt_rolls_back_only_its_own_writes() {
+fn a_failed_nested_transaction_rolls_back_only_its_own_writes() {
     let mut test = shop();
     let done = test.run(|tx| {
         tx.attempt(|tx| tx.put(&part("kept", 1)))?;

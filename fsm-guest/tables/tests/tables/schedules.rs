@@ -117,7 +117,7 @@ fn only_a_replacing_import_rewinds_the_next_run_of_a_schedule() {
 }
 
 #[test]
-fn a_refused_run_is_retried_even_after_the_cron_expression_changes() {
+fn a_failed_scheduled_run_is_retried_even_after_the_cron_expression_changes() {
     let mut test = hourly();
     let until = Some(test.read(|db| db.now()) + MINUTE * 52);
     test.store(&Flag { id: 1, until });

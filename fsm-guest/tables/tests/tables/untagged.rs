@@ -47,7 +47,7 @@ fn a_new_untagged_enum_without_the_data_attribute_needs_confirmation() {
 }
 
 #[test]
-fn a_variant_that_is_read_back_with_other_json_is_refused_by_the_write() {
+fn writing_an_untagged_variant_that_would_be_read_back_as_different_json_is_refused() {
     let value = Some(vec![more_fields::Untagged::Deep { x: 1, y: None }]);
     let written =
         Test::<more_fields::V>::new().run(|tx| tx.put(&more_fields::Item { id: 1, value }));
@@ -114,7 +114,7 @@ version!(bounded { #[key] pub id: u32, pub value: Option<Pair<u8>> }
 );
 
 #[test]
-fn an_enum_with_the_data_attribute_needs_no_confirmation_if_its_variant_can_be_checked() {
+fn an_untagged_data_enum_needs_no_confirmation_if_writes_can_verify_its_variant() {
     let test = Test::<without::V>::new();
     let schema = test.activate::<flattened::V>().unwrap().schema();
     assert!(

@@ -69,7 +69,7 @@ fn the_error_for_an_invalid_expression_names_the_invalid_field() {
 }
 
 #[test]
-fn a_damaged_expression_is_refused_or_has_a_next_time() {
+fn a_randomly_mutated_cron_expression_is_refused_or_has_a_valid_next_run_time() {
     let (mut random, mut accepted) = (fastrand::Rng::with_seed(1), 0);
     for _ in 0..5_000 {
         let mut text: Vec<char> = "*/5 1-12 29,3 feb *".chars().collect();

@@ -354,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_phase_includes_every_overlapping_write() {
+    fn a_benchmark_phase_includes_every_write_that_overlaps_it_in_time() {
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
         let write = |due, took| Write {

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn merging_impacts_sums_the_writes_and_keeps_the_longest_pause() {
+    fn merging_writer_statistics_sums_the_writes_and_keeps_the_longest_pause() {
         let impact = |millis| Impact {
             writes: 2,
             longest_pause: Duration::from_millis(millis),

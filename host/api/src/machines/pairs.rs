@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_malformed_pair_edit_is_refused_instead_of_deleting_or_emptying_the_key() {
+    fn a_malformed_key_value_edit_is_refused_instead_of_deleting_or_emptying_the_key() {
         let read = |json: &str| {
             serde_json::from_str::<PairEdit>(json)
                 .ok()?

@@ -96,7 +96,7 @@ pub(crate) async fn read(
     {
         let others: Vec<&str> = correction.activations.keys().map(String::as_str).collect();
         bail!(
-            "the module of --instead has never run in the machine {machine}: export {} instead",
+            "the module given with --instead has never run in the machine {machine}: export {} instead",
             others.join(" or ")
         );
     }
@@ -216,7 +216,7 @@ async fn verify(
     let lag = Duration::from_millis(now_ms().saturating_sub(way.span.last.time_ms));
     if max_lag.is_some_and(|max_lag| lag > max_lag) {
         bail!(
-            "the archive ends at {}, {} s ago: check that `rkv archive run` is running",
+            "the archive ends at {}, {} s ago, which is more than --max-lag allows: check that `rkv archive run` is running",
             way.span.last,
             lag.as_secs()
         );
@@ -225,7 +225,7 @@ async fn verify(
     let reached = replay::along(place, &way, folder, &job, |_| Ok(())).await?;
     if let Some((machine, reason)) = reached.halted.first() {
         bail!(
-            "the machine {machine} halts in the replay: {reason}. Check that machine with `rkv status`"
+            "the machine {machine} halts in the replay of the archive: {reason}. Check that machine with `rkv status`"
         );
     }
     let (point, digests) = (reached.point(), reached.digests);

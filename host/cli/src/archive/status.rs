@@ -37,7 +37,9 @@ pub(super) async fn print(place: &Place, output: Output) -> anyhow::Result<()> {
 
 pub(super) fn expect_none(faults: &[String]) -> anyhow::Result<()> {
     match faults.first() {
-        Some(fault) => Err(anyhow!("not all moments can be restored: {fault}")),
+        Some(fault) => Err(anyhow!(
+            "some points in time cannot be restored from the archive: {fault}"
+        )),
         None => Ok(()),
     }
 }

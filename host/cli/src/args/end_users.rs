@@ -7,6 +7,8 @@ use clap::Subcommand;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Issuer {
     /// List the issuers with their URLs, audiences, machines, claims and keys
+    // A refusal of the log names `list`, and such a text can never change.
+    #[command(alias = "list")]
     Ls,
     /// Accept the tokens of a login provider
     ///

@@ -71,8 +71,8 @@ pub(crate) enum Module {
     /// Run the tests of a module, without a node
     ///
     /// Runs the files whose names end in .calls, .test.ts or .test.js, and `cargo test` in a folder with Cargo.toml. A file of calls has
-    /// lines such as `call MESSAGE`, `query MESSAGE`, `answer TEXT`, `refused CODE` and `wait 1h`, and needs rkvd on this machine. Exits
-    /// with 1 if a test fails.
+    /// lines such as `call MESSAGE`, `query MESSAGE`, `answer TEXT`, `refused CODE` and `wait 1h`, or for a rule `put KEY VALUE`. It
+    /// needs rkvd on this machine. Exits with 1 if a test fails.
     Test {
         /// A folder, a test file, a script that has a test file beside it, or any module
         #[arg(default_value = ".")]

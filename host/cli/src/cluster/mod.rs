@@ -135,7 +135,7 @@ pub(crate) async fn node(client: &Client, output: Output, node: Node) -> anyhow:
         Node::Rm { id, yes } => {
             let members = client.members().await?;
             let Some(member) = members.iter().find(|member| member.id == id) else {
-                bail!("node {id} is no member");
+                bail!("node {id} is not a member of this cluster: `rkv node ls` lists the members");
             };
             let question = format!(
                 "Remove node {id} at {}? Its id cannot be used again.",
@@ -167,7 +167,9 @@ async fn keep(client: &Client, output: Output, names: &[String], yes: bool) -> a
         );
     }
     if !kept.iter().any(|member| member.node.role == "voter") {
-        bail!("none of these nodes votes, so nothing was removed: name a voter, too");
+        bail!(
+            "none of the nodes to keep is a voter, so nothing was removed: name at least one voter"
+        );
     }
     let leaving: Vec<&str> = others.iter().map(|other| &*other.name).collect();
     ask_on_terminal(&format!("Remove {}?", leaving.join(", ")), yes)?;

@@ -65,8 +65,12 @@ impl Contexts {
     fn connection(&self, name: &str) -> anyhow::Result<Connection> {
         let nodes = self.clusters.get(name).cloned();
         Ok(Connection {
-            nodes: nodes
-                .with_context(|| format!("there is no context {}", shown(name.as_bytes())))?,
+            nodes: nodes.with_context(|| {
+                format!(
+                    "there is no context {}: `rkv context ls` lists the contexts",
+                    shown(name.as_bytes())
+                )
+            })?,
             settings: self.settings.get(name).cloned().unwrap_or_default(),
         })
     }
@@ -159,7 +163,10 @@ pub(crate) fn run(output: Output, context: Context, flags: &Connect) -> anyhow::
         }
         Context::Rm { name } => {
             if contexts.clusters.remove(&name).is_none() {
-                bail!("there is no context {}", shown(name.as_bytes()));
+                bail!(
+                    "there is no context {}: `rkv context ls` lists the contexts",
+                    shown(name.as_bytes())
+                );
             }
             contexts.settings.remove(&name);
             contexts.chosen = contexts.chosen.filter(|chosen| *chosen != name);

@@ -80,7 +80,9 @@ pub(crate) async fn lines_of_fed(
     match child.wait().await? {
         status if status.success() => Ok(()),
         status if status.code().is_some() => {
-            bail!("rkvd has failed, so the result is missing or incomplete")
+            bail!(
+                "the rkvd process that this command started has failed, so the result is missing or incomplete"
+            )
         }
         status => bail!(
             "rkvd has ended early ({status}): give it more memory, or choose an earlier moment"
@@ -146,7 +148,7 @@ pub(crate) fn require_check(component: &Path, options: &[String], yes: bool) -> 
     match report.status.code() {
         Some(0) => Ok(()),
         Some(1) => bail!(
-            "the module has not passed the check: correct it, or pass --unchecked instead of the options"
+            "the module has not passed the check: correct the module, or skip the check by passing --unchecked without the options after `--`"
         ),
         _ => bail!(
             "the module could not be checked with these options ({}): see `rkvd fsm check --help`",

@@ -67,7 +67,8 @@ pub(crate) fn read(path: &Path, limit: Limit) -> anyhow::Result<Vec<u8>> {
         };
         if bytes.is_empty() {
             bail!(
-                "it is empty, so nothing was done. Check the program that has written it. To put an empty value, pass '' as the argument"
+                "the input is empty, so nothing was done. Check the program that produced the input. To put an empty value, pass '' as \
+                 the argument"
             );
         }
         Ok(bytes)
@@ -129,7 +130,9 @@ fn read_all(input: impl Read, size: u64, limit: Limit) -> anyhow::Result<Vec<u8>
             // A vector that grows by itself could take twice the limit.
             let capacity = (2 * needed).clamp(size, limit.bytes) as usize;
             if bytes.try_reserve_exact(capacity - bytes.len()).is_err() {
-                bail!("the memory is full before the input has {mib} MiB, {reason}");
+                bail!(
+                    "out of memory while reading the input, which may have up to {mib} MiB, {reason}"
+                );
             }
         }
         bytes.extend_from_slice(part);

@@ -40,7 +40,7 @@ fn read(name: &str, what: &str, user: &str) -> anyhow::Result<String> {
         piped()?
     };
     if line.is_empty() {
-        bail!("there is no {what}");
+        bail!("no {what} was given: type it, pipe it in, or set {name}");
     }
     Ok(line)
 }

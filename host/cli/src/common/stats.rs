@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upgrade_can_be_finished_once_all_members_are_new() {
+    fn an_upgrade_can_be_finished_once_all_members_support_a_newer_log_version() {
         let node =
             |used: u32, newest: u32| json!({ "log_version": used, "newest_log_version": newest });
         assert!(cluster(&[node(12, 13), node(12, 13)]).awaits_finish());

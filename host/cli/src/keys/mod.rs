@@ -109,7 +109,9 @@ pub(crate) async fn delete(
         }
         let question = format!("Delete {} keys?", found.len());
         if !yes && !found.is_empty() && !confirm(&question)? {
-            bail!("nothing was deleted: --yes deletes without asking");
+            bail!(
+                "nothing was deleted, because the deletion was not confirmed: --yes deletes without asking"
+            );
         }
         for batch in found.chunks(BATCH) {
             let then = batch.iter().map(Step::delete).collect();

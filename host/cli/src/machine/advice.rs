@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn each_known_action_gets_a_sentence() {
+    fn known_remedies_in_a_server_error_become_advice_and_unknown_ones_are_skipped() {
         let advice = Advice::for_activation("jobs");
         assert_eq!(
             message(&advice, &["lower_memory", "newer", "force"]).unwrap(),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn rollback_advice_lists_the_data_preserving_option_before_the_previous_flag() {
+    fn rollback_advice_suggests_keeping_the_data_before_restoring_the_previous_state() {
         let advice = Advice::new("jobs");
         let told = message(&advice, &["restore_rollback_state"]).unwrap();
         assert!(told.starts_with("no. To keep the data, ship"), "{told}");

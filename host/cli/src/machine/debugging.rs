@@ -34,7 +34,9 @@ pub(super) async fn failures(
     let overview = client.overview().await;
     let is_no_machine = overview.is_err_and(|error| error.code() == Some("no_such_machine"));
     if is_no_machine && client.rule(name).await.is_ok() {
-        bail!("`{name}` is a rule: `rkv machine failures main` lists the failures of all rules");
+        bail!(
+            "`{name}` is a rule, not a state machine: `rkv machine failures main` lists the failures of all rules"
+        );
     }
     let nodes = match args.node {
         Some(node) => vec![client.failures(Some(node)).await?],

@@ -201,7 +201,7 @@ mod tests {
     use crate::machine::tables::schema_with;
 
     #[test]
-    fn schedules_are_listed_in_place_of_their_table() {
+    fn describe_lists_schedules_and_hides_their_internal_table() {
         let schema = serde_json::json!({
             "tables": {"_schedules": {"row": {}, "key": ["name"], "version": 1, "indexes": {}}},
             "schedules": {"digest": {"cron": "0 9 * * *", "last": null, "next": "2027-01-01T09:00:00.000Z", "failing": true}},

@@ -147,7 +147,7 @@ fn retried(failure: &RetriedFailure) -> String {
         None => "was not tried",
     };
     format!(
-        "the failure of {} at index {} {now}",
+        "the failure of {} at index {} {now} on the state that it saw",
         shown(failure.function.as_bytes()),
         failure.index
     )
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_differences_are_listed() {
+    fn a_dry_run_summary_lists_the_first_replay_differences_and_counts_the_rest() {
         let same = summary(tried(0, &[]));
         let expected = "it takes over the state, in 5 ms\n1000 earlier commands again: no difference, in 14 ms instead \
                         of 12 ms";
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn the_functions_of_a_service_are_listed_with_the_worst_first() {
+    fn a_dry_run_summary_lists_failing_functions_first_then_those_with_differences() {
         let mut json = tried(4, &[("a", "b")]);
         json["functions"] = json!([
             { "name": "refund" },
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_machine_is_advised_to_use_adopt_instead_of_migrate() {
+    fn a_dry_run_suggests_adopt_for_disk_backed_state_and_migrate_for_in_memory_state() {
         for (stored, right, wrong) in [
             (true, "`adopt`", "`migrate`"),
             (false, "`migrate`", "`adopt`"),
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_without_a_replay_is_one_line() {
+    fn a_dry_run_refused_before_any_replay_is_summarized_in_one_line() {
         let mut refused = tried(0, &[]);
         (refused["accepted"], refused["reason"]) = (false.into(), "no".into());
         refused["replay"] = Value::Null;

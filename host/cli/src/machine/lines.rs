@@ -124,7 +124,7 @@ fn send_lines(
         }
     }
     if last == 0 {
-        bail!("it is empty. Check the program that has written it");
+        bail!("the input is empty. Check the program that produced the input");
     }
     Ok(())
 }
@@ -181,7 +181,10 @@ pub(super) async fn run(client: &Client, callee: Callee<'_>, path: &Path) -> any
     let mut tally = Tally::default();
     let Err(error) = call_all(client, callee, path, &mut tally).await else {
         if tally.refused > 0 {
-            bail!("{}: the output has the reasons", tally.summary());
+            bail!(
+                "{}: the output has the reasons why calls were refused",
+                tally.summary()
+            );
         }
         return Ok(());
     };
@@ -241,7 +244,9 @@ async fn call_all(
         progress.0.store(tally.last, Ordering::Relaxed);
         // Later lines could overtake one of these.
         if tally.unavailable + tally.unknown > 0 {
-            bail!("once the cluster is available, send the unavailable lines and the rest");
+            bail!(
+                "once the cluster is available, send the lines reported as unavailable again, followed by the lines that were not sent"
+            );
         }
         if let Some(error) = stop {
             return Err(error);

@@ -144,9 +144,9 @@ async fn verify(client: &Client, name: &str) -> anyhow::Result<()> {
     })?;
     if found.faults > 0 {
         bail!(
-            "the new version is active, but {} rows have {} faults. To go on, list them with `rkv machine verify {name}`, \
-             and fix them with its --repair or with `rkv machine put`. To go back, run `rkv machine rollback {name}`. {} \
-             also restores the rows, and sets aside the writes since the activation",
+            "the new version is active, but {} rows have {} faults. To keep the new version, list the faults with `rkv machine verify \
+             {name}`, and fix them with that command's --repair or with `rkv machine put`. To go back, run `rkv machine rollback \
+             {name}`. {} also restores the rows, and sets aside the writes since the activation",
             found.rows,
             found.faults,
             restore_rollback_state(&name)

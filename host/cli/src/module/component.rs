@@ -51,8 +51,8 @@ impl Component {
             .is_some_and(|extension| OTHER_SOURCES.map(OsStr::new).contains(&extension))
         {
             bail!(
-                "{} is one file of source code: pass its folder if `rkv module new` has created that, or else pass the .wasm file from \
-                 the tool of its language (see docs/start/own-module.md)",
+                "{} is a source file that rkv cannot build on its own: pass the project folder if `rkv module new` created the project, \
+                 or else build the file with the compiler of its language and pass the .wasm file (see docs/start/own-module.md)",
                 source.display()
             );
         }

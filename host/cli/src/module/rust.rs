@@ -83,10 +83,15 @@ pub(crate) fn name_of_new(folder: &Path) -> anyhow::Result<&str> {
         .unwrap_or_default();
     let is_part = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if !name.starts_with(|first: char| first.is_ascii_lowercase()) || !name.bytes().all(is_part) {
-        bail!("`{name}` is no name of a package: use lower-case letters, digits and -");
+        bail!(
+            "`{name}` is not a valid package name: use only lower-case letters, digits and -, and begin with a letter"
+        );
     }
     if folder.exists() {
-        bail!("{} exists already", folder.display());
+        bail!(
+            "{} exists already: choose another name for the new project",
+            folder.display()
+        );
     }
     Ok(name)
 }

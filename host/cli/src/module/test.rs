@@ -179,7 +179,8 @@ fn test_scripts(source: &Path) -> anyhow::Result<u8> {
     warnings.iter().for_each(|warning| warn(warning));
     if passed + failed == 0 {
         bail!(
-            "{} has no tests: call `test` of \"rkv/test\" in a file whose name ends in .test.ts, or write a file of calls whose name ends in .calls",
+            "{} has no tests: write a file of calls whose name ends in .calls (see `rkv module test --help`). For a service, you can also \
+             call `test` of \"rkv/test\" in a file whose name ends in .test.ts",
             source.display()
         );
     }

@@ -77,7 +77,9 @@ pub(crate) fn build(entry: &Path) -> anyhow::Result<PathBuf> {
 pub(crate) fn new(folder: &Path) -> anyhow::Result<()> {
     let name = rust::name_of_new(folder)?;
     if name == "version-2" {
-        bail!("a file of the new folder has that name: choose another");
+        bail!(
+            "the name `version-2` is reserved for a file of the project template: choose another name"
+        );
     }
     fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
     for (file, text) in TEMPLATE {
@@ -103,7 +105,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_entry_file_is_named_after_the_folder_or_index_and_a_rust_crate_has_none() {
+    fn the_entry_file_is_found_by_its_conventional_name_unless_the_folder_is_a_rust_crate() {
         let outer = tempfile::tempdir().unwrap();
         let folder = outer.path().join("app");
         touch(&folder, "other.ts");

@@ -67,7 +67,8 @@ pub(crate) async fn upload(client: &Client, file: &Path) -> anyhow::Result<Uploa
             return error;
         }
         // The switch was not sent, so the outcome of the command is known.
-        anyhow!("no machine was changed, because the upload has not ended. The leader compiles one upload at a time, and may be busy with another module: {error:#}")
+        anyhow!("no machine was changed, because the upload was not confirmed. The leader compiles one upload at a time, and may be busy \
+            with another module: {error:#}")
     })?;
     eprintln!("uploaded {}", describe(&module).replace('\t', " "));
     Ok(Uploaded {

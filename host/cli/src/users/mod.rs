@@ -185,7 +185,9 @@ async fn add(client: &Client, user: NewUser) -> anyhow::Result<()> {
 async fn certify(client: &Client, name: &str, yes: bool) -> anyhow::Result<()> {
     let shown_name = shown(name.as_bytes());
     if name.contains('/') || name.starts_with('.') {
-        bail!("{shown_name} is no name for a file");
+        bail!(
+            "the user name {shown_name} cannot be used as the name of the certificate file, because the name contains `/` or begins with `.`"
+        );
     }
     let [certificate, key] = ["crt", "key"].map(|end| PathBuf::from(format!("{name}.{end}")));
     if certificate.exists() || key.exists() {
@@ -234,7 +236,7 @@ pub(crate) async fn token(
             let is_same = |token: &access::Token| token.user == user && token.name == name;
             if !force && tokens.iter().any(is_same) {
                 bail!(
-                    "the user has a token of that name: choose another name, or end that token with --force"
+                    "the user has a token of that name: choose another name, or pass --force to replace that token"
                 );
             }
             let wanted = ttl.map_or(u64::MAX, |ttl| ttl.as_secs());

@@ -123,7 +123,10 @@ impl Grant {
             match self.present(client).await?.as_deref() {
                 Some(BOTH) => return self.change(client, BOTH, other).await,
                 Some(had) if had == other => {
-                    bail!("the role has {other} for these keys, not {}", self.right)
+                    bail!(
+                        "nothing was revoked: the role has the right {other} for these keys, not {}",
+                        self.right
+                    )
                 }
                 _ => {}
             }
@@ -134,15 +137,16 @@ impl Grant {
     fn path(&self, right: &str) -> anyhow::Result<String> {
         let role = encoded(&self.role);
         if self.machine.is_some() && !["call", "outbox", "modules", "act"].contains(&right) {
-            bail!("only `call`, `outbox`, `modules` and `act` are for one state machine");
+            bail!("--machine applies only to the rights `call`, `outbox`, `modules` and `act`");
         }
         if self.prefix.is_some() && !["rules", "act"].contains(&right) {
-            bail!("only `rules` and `act` have a --prefix");
+            bail!("--prefix applies only to the rights `rules` and `act`");
         }
         if !["read", "write", BOTH].contains(&right) {
             if self.keys.is_some() {
                 bail!(
-                    "`{right}` is not for keys. `call --machine NAME` is for one state machine, and `rules --prefix PREFIX` for one prefix"
+                    "the right `{right}` does not take keys. To limit a right, use `call --machine NAME` for one state machine, or \
+                     `rules --prefix PREFIX` for one prefix"
                 );
             }
             let parameters = [

@@ -181,7 +181,7 @@ async fn a_batch_is_bounded_by_calls_and_bytes() {
 }
 
 #[tokio::test]
-async fn only_calls_with_the_same_caller_machine_kind_and_timeout_share_a_batch() {
+async fn calls_share_a_batch_only_if_caller_and_machine_and_call_type_and_timeout_match() {
     let node = Mock::echoing().await;
     let plain = node.client();
     let clients = [
@@ -269,7 +269,7 @@ async fn after_a_refused_batch_each_call_is_sent_separately_with_the_same_idempo
 }
 
 #[tokio::test]
-async fn a_refusal_after_a_lost_batch_leaves_the_outcome_unknown() {
+async fn a_refused_retry_of_a_batch_whose_response_was_lost_leaves_the_outcome_unknown() {
     let start = || {
         Mock::start(|number, _| match number {
             0 => StatusCode::BAD_GATEWAY.into_response(),
@@ -352,7 +352,7 @@ async fn an_ordered_batch_retries_a_command_only_if_no_later_command_has_succeed
 }
 
 #[tokio::test]
-async fn an_ordered_batch_sends_its_attempt_timeout_and_continues_while_making_progress() {
+async fn an_ordered_batch_is_retried_as_long_as_each_attempt_completes_a_call() {
     let node = Mock::start(|_, request| {
         let mut all = vec![busy(); request.calls.len()];
         all[0] = ok();
@@ -366,7 +366,7 @@ async fn an_ordered_batch_sends_its_attempt_timeout_and_continues_while_making_p
 }
 
 #[tokio::test]
-async fn an_ordered_batch_is_split_at_the_size_limit_malformed_calls_and_changes_of_kind() {
+async fn an_ordered_batch_is_split_where_calls_cannot_share_a_request() {
     let node = Mock::echoing().await;
     let (command, query) = (Listed::command("f", "{}"), Listed::ask("q", "{}"));
     let mut requests = vec![command.clone(); 1_002];

@@ -12,7 +12,7 @@ async fn detail_of(rest: &'static str, has_adviser: bool) -> String {
 }
 
 #[tokio::test]
-async fn a_custom_remedy_formatter_is_used_even_if_an_action_is_unknown() {
+async fn custom_formatting_of_error_advice_is_used_even_if_a_suggested_action_is_unknown() {
     let rest = r#""remedy":{"reason":"full","actions":["delete_data","from_the_future"]}"#;
     assert_eq!(detail_of(rest, true).await, "full: [DeleteData, Unknown]");
     assert_eq!(detail_of(rest, false).await, "the reason");
@@ -26,7 +26,7 @@ async fn the_server_message_is_kept_if_the_remedy_is_missing_or_malformed() {
 }
 
 #[tokio::test]
-async fn a_blocked_activation_reports_its_dry_run_together_with_the_remedy() {
+async fn a_refused_module_activation_reports_its_dry_run_result_and_the_suggested_fix() {
     let rest = r#""remedy":{"reason":"it throws","actions":["confirm"]},"dry_run":{"accepted":true,"state_bytes":9,
         "elapsed_ms":1,"state_changed":false,"stops":[{"kind":"throws","text":"it throws"}]}"#;
     let node = node(move |_, _| problem(422, rest)).await;

@@ -49,14 +49,14 @@ async fn rolling_back(old: &'static str) -> (Client, Requests) {
 }
 
 #[tokio::test]
-async fn a_rollback_is_retried_with_the_same_expected_module() {
+async fn a_retried_module_rollback_sends_the_same_precondition_on_the_active_module() {
     let (client, requests) = rolling_back("old").await;
     assert_eq!(client.roll_back(true).await.unwrap().module, "old");
     assert_eq!(*requests.lock().unwrap(), ["state=previous&expect=new"; 2]);
 }
 
 #[tokio::test]
-async fn a_rollback_to_the_same_module_is_not_repeated() {
+async fn a_rollback_to_the_already_active_module_is_not_retried_after_a_lost_response() {
     let (client, requests) = rolling_back("new").await;
     let done = client.roll_back(true).await;
     assert!(matches!(done, Err(Error::Unknown { .. })), "{done:?}");
@@ -101,7 +101,7 @@ async fn a_refused_retry_after_a_lost_response_leaves_the_outcome_unknown() {
 }
 
 #[tokio::test]
-async fn a_state_machine_refusal_after_a_lost_response_is_final_only_for_idempotent_requests() {
+async fn a_retry_refused_by_the_state_machine_has_a_known_outcome_only_if_it_is_idempotent() {
     let node = node(|number, _| match number % 2 {
         0 => lost(),
         _ => problem(422, "\"code\":\"refused\""),

@@ -189,7 +189,7 @@ async fn a_dry_run_may_take_longer_than_the_per_attempt_timeout() {
 }
 
 #[tokio::test]
-async fn an_activation_gets_no_extra_compile_time_if_the_node_does_not_answer_probes() {
+async fn a_module_activation_times_out_if_the_node_stops_responding() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = Client {
         timeout: 4 * BRIEF,

@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn an_issuer_requires_authentication_and_its_provider_cannot_be_changed_or_shared() {
+    fn adding_a_token_issuer_is_refused_if_auth_is_off_or_it_conflicts_with_an_existing_one() {
         let refused = Auth::default().apply(issuer("app", "a"));
         assert_eq!(refused, Err(AuthError::EndUsersNeedAuth));
         let mut auth = enabled();
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn an_audience_has_one_issuer_and_an_issuer_keeps_its_subject_claim() {
+    fn a_token_issuer_cannot_take_another_issuers_audience_or_change_its_subject_claim() {
         let mut auth = enabled();
         let mut add = |name: &str, audiences: [&str; 2], claim: Option<&str>| {
             let issuer = Issuer {
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_update_keeps_the_auth_revision_and_is_refused_for_a_recreated_issuer() {
+    fn updating_the_public_keys_of_a_token_issuer_does_not_change_the_auth_revision() {
         let mut auth = enabled();
         auth.apply(issuer("app", "a")).unwrap();
         let keys = Kind::SetKeys(IssuerKeys {

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_in_returns_the_intersection_as_non_overlapping_ranges() {
+    fn intersecting_a_key_range_with_several_ranges_gives_non_overlapping_ranges() {
         let parts = |ranges: &[&str], wanted: &str| {
             let parts = range(wanted).parts_in(ranges.iter().map(|text| range(text)).collect());
             let text = |(start, end): (Vec<u8>, Vec<u8>)| {

@@ -17,10 +17,16 @@ pub enum PageError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The entry after this one is not in this node's log any more.
-    #[error("this node has purged the entry after {0}: ask another node, or begin with a backup")]
+    #[error(
+        "this node has purged the log entry after entry {0}: ask another node, or take a new backup and read the log from that \
+        backup's index"
+    )]
     Purged(LogIndex),
     /// The log ends at this entry, before the reader's position.
-    #[error("the log of this cluster ends at entry {0}: begin with a backup")]
+    #[error(
+        "the requested position is past the end of this cluster's log, which ends at entry {0}: take a new backup and read the log \
+        from that backup's index"
+    )]
     Shorter(LogIndex),
 }
 

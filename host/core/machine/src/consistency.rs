@@ -29,8 +29,7 @@ const REPLACE_NODE: &str = "remove this node from its cluster and replace it by 
 pub enum Mismatch {
     /// The log ends before an entry that another file has.
     #[error(
-        "log.wal is older than {file}: {evidence}. A data directory that was copied file by file while its node ran \
-         looks like this"
+        "log.wal is older than {file}: {evidence}. This can happen if the data directory was copied file by file while the node was running"
     )]
     LogBehind {
         /// The other file.
@@ -41,7 +40,9 @@ pub enum Mismatch {
         reached: LogId,
     },
     /// Entries are missing between the newest valid snapshot and the log.
-    #[error("the log begins behind entry {purged}, and no valid snapshot reaches it")]
+    #[error(
+        "the log entries up to {purged} were purged, and no valid snapshot covers all of those entries"
+    )]
     Uncovered {
         /// The last entry that was purged.
         purged: LogIndex,

@@ -14,7 +14,7 @@ use rkv_wire::versions;
 pub enum MachineError {
     /// The module was activated for a different engine than this node has.
     #[error(
-        "module {module} was activated for another engine than the one in this build: run the version \
+        "module {module} was activated for another engine than the WebAssembly engine in this build: run the version \
          of rkvd that the other nodes run"
     )]
     Fingerprint {
@@ -52,26 +52,27 @@ pub enum MachineError {
     #[error("the module failed while its snapshot was taken: {0}")]
     Snapshot(TrapKind),
     /// The data directory has log entries but belongs to no cluster.
-    #[error("this data directory has log entries but belongs to no cluster")]
+    #[error(
+        "this data directory has log entries but belongs to no cluster: the node cannot apply the entries without a cluster id"
+    )]
     NoCluster,
     /// The process crashed twice while running the same entry.
     #[error(
-        "the process of this node crashed twice at log entry {}: it skips that entry and waits for the \
+        "the process of this node crashed twice at log entry {}: the node skips that entry and waits for the \
          state of a node that has applied it", .0.index
     )]
     Crashed(Crash),
     /// The entries up to this one had other outcomes when they were applied again.
     #[error(
-        "the module gave other results than before when this node ran the log up to entry {0} again. They depend on memory \
-         that its snapshots lack, such as a random generator that its runtime seeds. This node copies the state of a node that \
-         still has it. If there is none, activate a corrected module with from=snapshot (`rkv machine activate NAME MODULE \
-         --from-snapshot`), which accepts that values of recent commands change"
+        "the module gave other results than before when this node ran the log up to entry {0} again. The results depend on memory that \
+         the module's snapshots lack, such as a random generator that the module's runtime seeds. This node copies the state from a node \
+         that still has the original state. If there is no such node, activate a corrected module with from=snapshot (`rkv machine \
+         activate NAME MODULE --from-snapshot`), and accept that the results of recent commands may change"
     )]
     Changed(LogIndex),
     /// The machine has not yet shown that its replay gives the earlier results.
     #[error(
-        "this node has restarted, and compares its results once it has applied the log up to entry {0} again: try again, or \
-         ask another node"
+        "this node has restarted, and cannot verify its state until it has replayed the log up to entry {0}: try again, or ask another node"
     )]
     Unconfirmed(LogIndex),
     /// The state that the module reads from its snapshot answers a query differently than the state that wrote it.
@@ -124,7 +125,9 @@ pub enum MachineError {
     NoRoom(#[from] Shortage),
 
     /// The snapshots are pinned, so no snapshot may be added.
-    #[error("snapshots are held for an activation that starts from one")]
+    #[error(
+        "no new snapshot can be taken now, because an activation with from=snapshot needs the existing snapshots"
+    )]
     Pinned,
     /// This node's state must not be used, or does not exist.
     #[error("{0}")]

@@ -75,7 +75,7 @@ fn damage_branches(path: &Path) {
 
 #[test]
 #[ignore = "needs much time"]
-fn after_a_bit_flip_reads_are_correct_or_fail_and_inspect_gives_the_same_verdict() {
+fn a_bit_flip_never_gives_wrong_data_and_offline_inspection_fails_exactly_if_using_fails() {
     let (rng, mut outcomes) = (&mut Rng::with_seed(60), [0; 2]);
     for is_killed in [false, true] {
         let sample = Sample::new(300, is_killed);
@@ -187,7 +187,7 @@ fn a_scrub_detects_unreachable_keys_and_the_map_stays_marked_damaged_after_a_res
 }
 
 #[test]
-fn a_missing_or_damaged_piece_of_a_large_value_is_detected_despite_valid_page_checksums() {
+fn a_missing_or_damaged_chunk_of_a_large_value_is_detected_despite_valid_page_checksums() {
     for replacement in [None, Some(&b"other"[..])] {
         let sample = Sample::new(1, false);
         fill(&mut sample.resume().unwrap(), 1, 4 << 10);
@@ -272,7 +272,7 @@ fn only_the_files_of_unused_maps_are_deleted() {
 }
 
 #[test]
-fn flush_points_share_a_flush_only_if_the_disk_has_room_for_their_pages() {
+fn queued_flushes_are_merged_only_if_the_disk_has_room_for_all_their_pages() {
     for (room, expected) in [(1 << 29, 1), (0, 3)] {
         let folder = TempDir::new().unwrap();
         let (maps, _) = faulty_maps(&folder, Flushing::ByHand, Some(room));
@@ -317,7 +317,7 @@ fn only_one_map_file_is_copied_at_a_time_when_free_space_fits_only_one_copy() {
 }
 
 #[test]
-fn a_shrink_copy_is_aborted_before_using_the_disk_space_reserved_for_the_log() {
+fn compacting_a_map_file_is_aborted_before_using_the_disk_space_reserved_for_the_log() {
     let folder = TempDir::new().unwrap();
     let (maps, _) = faulty_maps(&folder, Flushing::ByHand, Some(1 << 20));
     let mut map = maps.create().unwrap();

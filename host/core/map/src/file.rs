@@ -422,7 +422,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drop_last_waits_for_other_references_until_the_timeout() {
+    fn dropping_a_shared_value_waits_for_its_other_references_until_the_timeout() {
         let reader = Arc::new(());
         drop_last(Arc::clone(&reader), Duration::from_millis(5));
         let replaced = Arc::clone(&reader);

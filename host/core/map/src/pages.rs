@@ -320,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn damage_to_any_byte_of_a_written_page_is_found_also_among_trailing_zeros() {
+    fn damage_to_any_byte_of_a_written_page_is_detected_even_in_its_trailing_zeros() {
         let mut page = [0; 2 * PAGE_BYTES as usize];
         page[..4_200].fill(7);
         for at in (0..page.len()).step_by(97).chain([page.len() - 1]) {

@@ -275,7 +275,7 @@ fn writes_to_an_existing_map_are_not_flushed_when_only_new_maps_may_flush() {
 }
 
 #[test]
-fn opening_a_map_deletes_the_copy_of_an_interrupted_shrink() {
+fn opening_a_map_deletes_the_temporary_file_of_an_interrupted_compaction() {
     let sample = Sample::new(1_000, false);
     let copy = sample.path.with_extension("copy");
     fs::write(&copy, "half of a copy").unwrap();

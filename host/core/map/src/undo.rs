@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn joined_records_keep_the_oldest_value_of_each_key() {
+    fn merged_undo_records_keep_the_oldest_value_of_each_key() {
         let (mut first, mut second) = (Undo::default(), Undo::default());
         first.note(b"a", None);
         first.note(b"a", Some(b"1"));

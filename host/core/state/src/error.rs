@@ -21,7 +21,9 @@ pub enum StateError {
     #[error("{0}")]
     Node(Fault),
     /// A rebuild has given other results for the commands up to this log index than the module gave before.
-    #[error("the module gave other results when it ran the commands up to log index {0} again")]
+    #[error(
+        "the module gave other results when it ran the commands up to log index {0} again than it gave the first time"
+    )]
     Changed(u64),
     /// A saved state or the commands after it cannot be read.
     #[error(transparent)]

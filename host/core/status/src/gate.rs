@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_measurement_begins_while_another_hangs() {
+    fn no_disk_status_check_starts_while_an_earlier_one_hangs() {
         let (gate, start) = (Gate::default(), Instant::now());
         let late = start + 2 * HANGING_AFTER;
         assert_eq!(gate.run_at(start, || 1), Ok(1));

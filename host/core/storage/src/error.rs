@@ -56,9 +56,9 @@ pub enum StorageError {
     },
     /// A marker file exists, and its content is unknown.
     #[error(
-        "cannot read {}, which may forbid this node to start: {source}. If the user of rkvd lacks access to it, grant that. \
-         Otherwise remove this node from its cluster, and start it with a new --id, an empty --data-dir and --join. If no \
-         other member is left, run `rkvd recover` on this node, and then delete that file",
+        "cannot read the marker file {}, which may forbid this node to start: {source}. If the user that runs rkvd lacks access to the \
+         file, grant access. Otherwise remove this node from its cluster, and start the node with a new --id, an empty --data-dir and \
+         --join. If no other member is left, run `rkvd recover` on this node, and then delete the marker file",
         path.display()
     )]
     UnreadableMarker {
@@ -94,7 +94,9 @@ pub enum StorageError {
     Refused(String),
     /// A peer's snapshot replaced the state while this snapshot of it was written. Start another
     /// one.
-    #[error("a peer's snapshot has replaced the state while this snapshot was written")]
+    #[error(
+        "a peer's snapshot has replaced the state while this snapshot was written, so this snapshot is out of date"
+    )]
     Superseded,
     /// A newer release wrote the data. Start that release or a newer one.
     #[error(

@@ -135,7 +135,7 @@ mod tests {
     use crate::SnapshotStore;
 
     #[test]
-    fn a_kept_backup_is_deleted_after_a_week_and_unrelated_files_are_not() {
+    fn an_automatic_safety_backup_is_deleted_after_a_week_and_unrelated_files_are_not() {
         let folder = tempfile::tempdir().unwrap();
         let dir = DataDir::open(folder.path()).unwrap();
         let store = SnapshotStore::open(&dir).unwrap();

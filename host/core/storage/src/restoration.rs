@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_restore_removes_its_own_marker_file_but_keeps_an_earlier_marker() {
+    fn a_refused_restore_removes_the_in_progress_marker_only_if_it_created_the_marker() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("nodes/3");
         let refuse = || {

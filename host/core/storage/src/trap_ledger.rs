@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn traps_are_durable_until_a_snapshot_covers_them() {
+    fn recorded_wasm_traps_survive_a_restart_until_a_snapshot_covers_their_log_index() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("node.redb");
         let mut ledger = TrapLedger::open(Database::open(&path).unwrap()).unwrap();

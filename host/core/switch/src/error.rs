@@ -42,8 +42,8 @@ pub enum SwitchError {
     Untried(#[from] TryError),
     /// Too few voters are ready for the module, or one cannot run it.
     #[error(
-        "nodes {0:?} are not ready for it: they are down, behind, still compiling, or cannot run it (see `rkv status`). Start a \
-         node that is down, and update or stop one that cannot run the module"
+        "nodes {0:?} are not ready for the module: they are down, behind, still compiling, or cannot run it (see `rkv status`). \
+         Start a node that is down, and update or stop one that cannot run the module"
     )]
     NotReady(Vec<NodeId>),
     /// The change contradicts the state of the cluster.
@@ -147,7 +147,7 @@ pub enum Conflict {
         expected: ModuleId,
         active: Option<ModuleId>,
     },
-    #[error("the state machine {machine} has the module {module}")]
+    #[error("the state machine {machine} already exists, and has the module {module}")]
     Exists {
         machine: MachineName,
         module: ModuleId,
@@ -170,20 +170,24 @@ pub enum Conflict {
     #[error("this module keeps its state in memory, and only a stored machine has a quota")]
     QuotaOfMemoryMachine,
     #[error(
-        "every voter must have a snapshot since log index {since}, where the current state began. There is none, and none \
-         could be taken now"
+        "every voter must have a snapshot since log index {since}, where the current state began. The voters have no such \
+         snapshot in common, and none could be taken now"
     )]
     NoCommonSnapshot {
         since: LogIndex,
         has_leader_one: bool,
     },
-    #[error("more than {limit} commands have failed since the snapshot at log index {base}")]
+    #[error(
+        "more than {limit} commands have failed since the snapshot at log index {base}, which is too many for a switch from that snapshot"
+    )]
     TooManyFailures { limit: usize, base: LogIndex },
     #[error("no module was active before this one. {UNDO}")]
     NoEarlierModule { has_rollback_state: bool },
     #[error("no state was kept from before the last activation. {UNDO}")]
     NoRollbackState,
-    #[error("that state has ended, or the machine has none: `rkv kept ls` lists the kept states")]
+    #[error(
+        "that kept state no longer exists, or the machine has no kept state: `rkv kept ls` lists the kept states"
+    )]
     Ended,
     #[error("{machine} has several kept states, so name one by its id. The newest is {newest}")]
     SeveralKept {
@@ -203,17 +207,22 @@ pub enum Conflict {
     )]
     NoRoomToKeep(String),
     #[error(
-        "nothing was changed, because this discards a state, and the cluster keeps such states only after `rkv upgrade finish`"
+        "nothing was changed, because this request discards a state, and the cluster can keep a discarded state for recovery \
+         only after `rkv upgrade finish`"
     )]
     UpgradeUnfinished,
     #[error(
-        "nothing was changed, because the rollback state has writes that the present state lacks"
+        "nothing was changed, because the rollback state has writes that the present state lacks, and deleting the rollback \
+         state would lose those writes"
     )]
     OnlyCopy,
-    #[error("nothing was changed, because other switches of {0} keep coming in between: try again")]
+    #[error(
+        "nothing was changed, because concurrent switches changed {0} during every attempt: try again"
+    )]
     Overtaken(MachineName),
     #[error(
-        "nothing was changed, because no release has bundled the active module {name} {version}, and the bundled store lacks its rules: build it again with the new SDK, and ship it"
+        "nothing was changed, because the active module {name} {version} is not the bundled store of any release, and the bundled \
+         store lacks its rules: build your module again with the new SDK, and ship it"
     )]
     OwnStore { name: String, version: String },
     #[error(

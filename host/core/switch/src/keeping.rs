@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lagging_voter_counts_as_possibly_having_the_state_unless_quarantined() {
+    fn a_lagging_voter_is_assumed_to_hold_machine_state_unless_its_copy_is_quarantined() {
         let name: MachineName = "x".parse().expect("a valid name");
         let mut voter = NodeStatus::default();
         assert!(may_have_state(&voter, &name), "before the machine exists");

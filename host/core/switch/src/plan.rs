@@ -174,7 +174,7 @@ fn repetition(request: &Request, view: &View) -> Option<&'static str> {
             if view.cause == Cause::Restore && id.is_none_or(|id| Some(id) == view.restored) =>
         {
             Some(
-                "the last switch has restored a kept state already. To restore another one, name its id. To return to the same one, import its `rkv kept export`",
+                "the last switch has restored this state already. `rkv kept ls` lists the ids of the others. To return to the same state, import its `rkv kept export`",
             )
         }
         _ => None,

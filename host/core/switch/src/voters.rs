@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_suffices_unless_a_voter_cannot_run_the_module() {
+    fn a_module_is_activated_with_a_ready_majority_unless_a_voter_cannot_run_it() {
         let at_once = Duration::ZERO;
         for (voters, needs, waited, expected) in [
             ([Ready, Ready, Silent], 2, at_once, Activate),

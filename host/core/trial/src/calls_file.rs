@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_calls_file_runs_a_rule_against_the_store_and_reports_the_line_that_fails() {
+    fn a_script_of_test_calls_runs_against_a_rule_module_and_reports_the_failing_line() {
         let engine = Engine::new(None).unwrap();
         let load = |wasm| engine.load(wasm, MAX_MODULE_BYTES).unwrap();
         let quota = rkv_bundled::RULES

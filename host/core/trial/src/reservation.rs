@@ -16,7 +16,7 @@ const MEMORY_POLL: Duration = Duration::from_millis(20);
 #[derive(Debug, thiserror::Error)]
 pub enum TryError {
     /// The deadline has passed.
-    #[error("the module could not be tried in time")]
+    #[error("the module could not be tried in time: the deadline of the trial has passed")]
     Deadline,
     /// The node has no memory for another instance.
     #[error(

@@ -54,15 +54,17 @@ pub(crate) fn expect_waiter() -> Result<(), StateError> {
 /// Why a replay ended, or did not begin.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Stop {
-    #[error("it took longer than {} s", .0.as_secs())]
+    #[error("this step of the trial took longer than {} s", .0.as_secs())]
     TooLong(Duration),
-    #[error("it trapped on more than {MAX_TRAPS} commands")]
+    #[error("the module trapped on more than {MAX_TRAPS} commands")]
     TooManyTraps,
-    #[error("it has been active since log index {0}, and this node has no state from then")]
+    #[error(
+        "the module has been active since log index {0}, and this node has no state from then to start the replay from"
+    )]
     NoState(LogIndex),
-    #[error("it failed when it was asked for its state: {0}")]
+    #[error("the module failed when it was asked for its state: {0}")]
     Unreadable(TrapKind),
-    #[error("it does not accept the earlier state: {0}")]
+    #[error("the module does not accept the earlier state: {0}")]
     Refused(String),
     #[error(transparent)]
     Node(#[from] MachineError),
@@ -127,7 +129,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn work_ends_when_its_future_is_dropped() {
+    async fn work_on_a_background_thread_is_cancelled_when_its_future_is_dropped() {
         let (started, has_started) = tokio::sync::oneshot::channel();
         let (ended, has_ended) = tokio::sync::oneshot::channel();
         let work = on_own_thread(move || {

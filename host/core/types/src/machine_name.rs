@@ -28,7 +28,9 @@ pub enum InvalidMachineName {
     )]
     Characters,
     /// The name is `main`.
-    #[error("`{MAIN_MACHINE}` is the state machine that every cluster has")]
+    #[error(
+        "`{MAIN_MACHINE}` is the state machine that every cluster has, and cannot be added or removed"
+    )]
     Main,
 }
 

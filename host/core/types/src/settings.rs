@@ -26,7 +26,7 @@ pub enum InvalidSetting {
     ZeroByte(String),
     #[error("the settings have {bytes} bytes, and the limit is {limit}: shorten or remove some")]
     TooLarge { bytes: usize, limit: usize },
-    #[error("a message has at most {MAX_MESSAGE_BYTES} bytes")]
+    #[error("the message is too long: a message has at most {MAX_MESSAGE_BYTES} bytes")]
     Message,
 }
 

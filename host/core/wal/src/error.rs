@@ -22,7 +22,9 @@ pub enum Error {
         frame: u64,
     },
     /// A newer release wrote the file.
-    #[error("{what} has format {found}, and the newest known format is {known}")]
+    #[error(
+        "{what} has format {found}, and the newest known format is {known}: a newer release of rkv wrote the file"
+    )]
     NewerFormat {
         /// The file, or a part of it.
         what: String,

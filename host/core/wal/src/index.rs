@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncation_removes_frames_before_new_entries_are_added() {
+    fn a_truncation_record_removes_the_truncated_entries_from_the_wal_index() {
         let mut second = vec![Record::Truncation { from: 3 }];
         second.extend(entries(3..6));
         assert_eq!(indexed(&[entries(0..5), second]), [(0, 0, 2), (1, 3, 5)]);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_may_truncate_its_own_entries() {
+    fn the_wal_index_handles_a_truncation_of_entries_written_in_the_same_frame() {
         let mut frame = entries(5..9);
         frame.push(Record::Truncation { from: 7 });
         frame.extend(entries(7..10));

@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_only_the_host_reads_cost_fuel_if_the_map_is_bounded() {
+    fn bytes_read_but_not_returned_to_the_module_cost_fuel_only_in_a_bounded_map() {
         for (is_bounded, extra) in [(false, 0), (true, MIB as u64 / 8)] {
             let mut access = begun(Call::Write, is_bounded, u64::MAX, &[0, MIB, MIB]);
             let ((_, more), fuel) = access.scan(Span::default(), 1, u32::MAX).unwrap();
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn the_read_range_of_a_scan_page_covers_its_pairs_and_the_next_pair() {
+    fn a_scan_records_a_read_range_covering_the_returned_keys_and_the_next_key() {
         for (backwards, expected) in [(false, (vec![], Some(vec![2, 0]))), (true, (vec![3], None))]
         {
             let mut access = begun(Call::Query, true, u64::MAX, &[0; 6]);
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_has_a_bounded_number_of_pairs() {
+    fn a_scan_in_a_query_returns_at_most_the_maximum_page_size() {
         let mut map = Map::default();
         for number in 0..=MAX_PAGE_PAIRS as u32 {
             map.set(&number.to_be_bytes(), Some(b"")).unwrap();

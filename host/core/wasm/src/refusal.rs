@@ -100,8 +100,8 @@ pub enum ModuleError {
     WrongWasi(String),
     /// Has too many memories or tables.
     #[error(
-        "the module has {memories} memories and {tables} tables, more than {MEMORIES} and \
-         {TABLES}: link it into one core module"
+        "the module has {memories} memories and {tables} tables, but the limits are {MEMORIES} memories and \
+         {TABLES} tables: link the code into one core module"
     )]
     TooManyResources {
         /// Number of linear memories in all core modules.
@@ -119,7 +119,7 @@ pub enum ModuleError {
     #[error("the module fails at its start or in `describe`, before any command: {0}")]
     Describe(Fault),
     /// The result of `describe` is invalid.
-    #[error("the module's `describe` is not usable: {0}")]
+    #[error("the result of the module's `describe` is not usable: {0}")]
     BadDescription(&'static str),
     /// An error of this node. The module may be valid.
     #[error("this node cannot check the module: {0}")]

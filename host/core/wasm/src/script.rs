@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_is_extracted_only_from_a_complete_last_section() {
+    fn an_embedded_script_is_extracted_only_if_it_is_the_complete_last_wasm_section() {
         let (code, section) = (b"\0asm\x0d\0\x01\0\0\x02\x01a", b"\0\x0d\x0arkv:scriptab");
         let module = [&code[..], section].concat();
         assert_eq!(split_script(&module), (&code[..], &b"ab"[..]));

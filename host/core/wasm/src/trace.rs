@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ranges_are_bounded_and_cover_every_key_that_was_read() {
+    fn recorded_read_ranges_are_limited_in_number_and_size_but_cover_every_key_read() {
         for (count, padding) in [(100_u16, 0), (5_000, 0), (300, 200)] {
             let key = |number: u16| {
                 let table = [(number % 3 * 2) as u8];

@@ -22,7 +22,7 @@ pub enum Fault {
     #[error("this node cannot run the module: {0}")]
     Node(String),
     /// The instance has ended with an earlier fault.
-    #[error("the module's instance has ended with an earlier fault")]
+    #[error("the module's instance has ended with an earlier fault, and cannot run further calls")]
     Poisoned,
 }
 

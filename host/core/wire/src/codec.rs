@@ -52,7 +52,7 @@ pub enum WireError {
     #[error(transparent)]
     Protobuf(#[from] prost::DecodeError),
     /// The message has too many fields.
-    #[error("the message has too many fields")]
+    #[error("the message has too many fields to be decoded")]
     TooManyFields,
     /// A required field is missing.
     #[error("{0} is missing")]
@@ -61,7 +61,7 @@ pub enum WireError {
     #[error("{0} is malformed")]
     Malformed(&'static str),
     /// A value is unknown, and may be from a newer build.
-    #[error("{0} is of a kind that this rkvd does not know")]
+    #[error("{0} is of a kind that this rkvd does not know, and may come from a newer release")]
     UnknownKind(&'static str),
 }
 

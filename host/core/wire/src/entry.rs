@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_addressed_to_a_machine_round_trips_and_nested_addressing_is_malformed() {
+    fn a_proposal_wrapped_for_a_state_machine_round_trips_but_double_wrapping_is_malformed() {
         let name = "jobs".parse().expect("a name");
         let add = Proposal::AddMachine { machine: name };
         let name = "jobs".parse().expect("a name");

@@ -6,13 +6,13 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file is not as it was written.
-    #[error("it is damaged: {0}")]
+    #[error("the file is damaged: {0}")]
     Damaged(String),
     /// The file was written by another program, or by a newer etcd.
-    #[error("it is not a database of etcd 3.4 to 3.7: {0}")]
+    #[error("the file is not a database of etcd 3.4 to 3.7: {0}")]
     Foreign(String),
     /// The state that is exported is not a snapshot of the store.
-    #[error("the state is not in the format of the store: {0}")]
+    #[error("the state is not in the format of the key-value store: {0}")]
     NoStore(String),
     /// A file cannot be read or written.
     #[error(transparent)]

@@ -160,7 +160,7 @@ fn a_fingerprint_depends_on_the_current_keys_and_the_users_but_not_on_the_histor
 }
 
 #[test]
-fn an_export_skips_lost_revisions_and_keeps_the_remaining_ttl_of_a_per_key_lease() {
+fn an_export_bumps_the_revision_and_keeps_the_remaining_ttl_of_a_per_key_lease() {
     let file = database(&[(2, "a", Some(("1", 8)))], 1, &[7, 8], &Auth::default());
     let mut items = items_of(file).unwrap();
     let Kind::Lease(lease) = &mut items[3] else {

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_unapplied_write_ignores_applied_overwritten_and_non_write_entries() {
+    fn searching_the_etcd_wal_for_unapplied_writes_skips_overwritten_and_non_write_entries() {
         let bytes = log(&[(1, PUT), (2, OF_V2), (3, LEASE_GRANT), (4, PUT), (5, PUT)]);
         let firsts = [0, 1, 4, 5].map(|applied| first(&bytes, applied));
         assert_eq!(firsts, [Some(1), Some(4), Some(5), None]);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parent_folder_of_the_wal_is_an_error_and_not_an_empty_wal() {
+    fn a_wal_path_that_points_to_a_parent_folder_is_an_error_and_not_an_empty_wal() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("lost+found")).unwrap();
         assert_eq!(first_write_after(folder.path(), 1).unwrap(), None);

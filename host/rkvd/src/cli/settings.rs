@@ -37,7 +37,7 @@ pub(crate) enum SettingsError {
         origins: String,
     },
     /// A path cannot be written to a configuration file.
-    #[error("--{key} is not UTF-8, which a configuration file has to be")]
+    #[error("--{key} is not UTF-8, so the value cannot be written to a configuration file")]
     NotUtf8 { key: String },
 }
 
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_config_file_with_a_name_needs_no_id() {
+    fn a_config_file_with_a_node_name_needs_no_node_id() {
         let arguments = ["--name", "a", "--initial-cluster", "a=one:7,b=two:7"];
         let (_folder, path) = file(&settings(&arguments).describe().unwrap());
         let config = settings(&["--config", &path]).config().unwrap();

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_and_stored_state_decide_whether_a_node_bootstraps_joins_or_stays_out() {
+    fn flags_and_stored_state_decide_whether_a_node_bootstraps_joins_or_stays_out_of_raft() {
         let again_by_name = || Some(Joining::AgainByName);
         let again_by_id = || Some(Joining::AgainById(vec!["b:1".into()]));
         for (words, stays_out, founds, joining) in [

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn http_gets_all_descriptors_that_are_not_reserved() {
+    fn the_http_connection_limit_is_the_file_descriptor_limit_minus_a_reserve_up_to_a_cap() {
         for (limit, connections) in [
             (256, 128),
             (4_096, 2_048),

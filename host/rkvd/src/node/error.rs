@@ -112,7 +112,8 @@ pub(crate) enum JoinError {
     Refused(#[from] rkv_client::Error),
     /// The cluster has users, and this node has no valid token.
     #[error(
-        "the cluster has users: give this node a token with --join-token-file. `rkv token add USER NAME` makes one, and \
+        "joining needs authentication, because \
+         the cluster has users: give this node a token with --join-token-file. `rkv token add USER NAME` makes one, and \
          USER needs the right `members`"
     )]
     NoToken,
@@ -124,7 +125,8 @@ pub(crate) enum JoinError {
     Invitation(#[from] ConfigError),
     /// The node at the invitation's address belongs to another cluster.
     #[error(
-        "{0} is not a member of the cluster that the invitation is for: its certificate has another fingerprint. A rotation of the CA also ends invitations"
+        "{0} is not a member of the cluster that the invitation is for: its certificate has another fingerprint. \
+         A rotation of the CA also invalidates invitations: `rkv node invite` makes a new one"
     )]
     OtherCluster(String),
     /// The answer to the invitation cannot be read.
@@ -161,7 +163,7 @@ pub(crate) enum Failed {
     #[error("{0}")]
     SetBack(String),
     /// A disk or consensus error. A new process starts from the data on disk.
-    #[error("this node cannot go on, and may after a restart: {0}{advice}", advice = full_disk_advice(.0))]
+    #[error("this node cannot go on, but a restart may help: {0}{advice}", advice = full_disk_advice(.0))]
     Stopped(String),
 }
 

@@ -59,7 +59,7 @@ mod tests {
 
     /// As a node that was stopped during its join, after a snapshot from before an upgrade of its cluster.
     #[test]
-    fn a_directory_created_by_this_release_is_accepted_with_only_old_log_versions() {
+    fn a_data_directory_created_by_this_release_is_accepted_even_with_the_oldest_log_version() {
         let temp = tempfile::tempdir().unwrap();
         let restoration = Restoration::begin(temp.path(), 1).unwrap();
         let meta = SnapshotMeta {

@@ -33,8 +33,9 @@ pub(crate) enum RecoveryError {
     },
     /// The data directory has data of etcd that cannot be compared with the snapshot.
     #[error(
-        "cannot open {}, which may be newer than the snapshot: {source}; nothing was written: restore as its owner, mount \
-         its volume if it is a link, or give up its data: move that path away, or else etcd's folder `member`",
+        "cannot open {}, which may be newer than the snapshot: {source}; nothing was written: run the restore as the \
+         owner of that path, or mount its volume if the path is a link. To give up its data instead, move that path away, or \
+         else etcd's folder `member`",
         path.display()
     )]
     UnreadableEtcd {
@@ -44,8 +45,8 @@ pub(crate) enum RecoveryError {
     },
     /// The data directory has data of etcd that the snapshot lacks.
     #[error(
-        "the snapshot {lack} of {}; nothing was written: stop etcd and restore \
-         that file, or move the folder `member` away to give up the newer writes",
+        "the snapshot {lack} of {}; nothing was written: stop etcd and run `rkvd restore` with that database file of etcd \
+         instead of the snapshot, or move the folder `member` away to give up the newer writes",
         path.display()
     )]
     OlderThanEtcd {
@@ -92,7 +93,7 @@ pub(crate) enum RecoveryError {
     /// The data directory has a database of etcd, but not the log that may have later writes.
     #[error(
         "the log of etcd is not in {}, and may have writes that the snapshot lacks; nothing was written: make that path a \
-         link to etcd's --wal-dir, or an empty folder without subfolders to restore without the log",
+         link to etcd's --wal-dir. To restore without the log, make that path an empty folder without subfolders",
         .0.display()
     )]
     NoEtcdLog(PathBuf),
@@ -149,8 +150,8 @@ pub(crate) enum RecoveryError {
     State(String),
     /// `--keep-log` would leave a log that this release does not run.
     #[error(
-        "--keep-log cannot raise log version {0}, which this rkvd does not run; nothing was changed: repeat the command without \
-         that flag, or with rkvd {PREVIOUS_RELEASE}"
+        "this rkvd does not run log version {0}, and cannot upgrade the log with --keep-log; nothing was changed: repeat the \
+         command without that flag, or with rkvd {PREVIOUS_RELEASE}"
     )]
     OldLog(u32),
     /// A data directory cannot take part in a migration.
@@ -168,7 +169,7 @@ pub(crate) enum RecoveryError {
     #[error("the recovery is not finished: {0}; fix the cause and run the same command again")]
     Unfinished(io::Error),
     /// The entry cannot be skipped.
-    #[error("entry {index} cannot be left out: {reason}")]
+    #[error("log entry {index} cannot be left out: {reason}")]
     NotSkipped { index: LogIndex, reason: String },
     /// The rows of a service cannot be read from a backup.
     #[error("{0}")]

@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_that_lacks_the_enabling_of_authentication_is_detected() {
+    fn an_etcd_snapshot_taken_before_authentication_was_enabled_is_detected_as_stale() {
         let at = |auth_revision, is_auth_enabled| Position {
             revision: 5,
             auth_revision,

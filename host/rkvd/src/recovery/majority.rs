@@ -36,7 +36,7 @@ pub(crate) enum NoMajority {
     },
     /// Too few voters have a directory.
     #[error(
-        "the voters are {voters:?}, and the directories of {found:?} are no majority, so acknowledged writes may be missing: \
+        "the voters are {voters:?}, and the directories of {found:?} are not a majority, so acknowledged writes may be missing: \
          also name the data directories of other voters. If those are lost for good, run `rkvd recover` on a copy of one directory \
          instead"
     )]

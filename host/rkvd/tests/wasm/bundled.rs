@@ -109,7 +109,7 @@ fn malformed_commands_and_queries_are_refused_and_never_trap() {
 }
 
 #[test]
-fn a_tick_is_accepted_and_changes_nothing() {
+fn an_empty_timer_command_is_accepted_and_changes_nothing() {
     with_kv(|_, kv| {
         kv.apply(&entries(&commands())).expect("applies");
         let before = snapshot(kv, 1 << 20);
@@ -144,7 +144,7 @@ fn outcomes_and_state_do_not_depend_on_batch_boundaries() {
 }
 
 #[test]
-fn a_snapshot_has_the_state_at_its_opening_whatever_is_applied_meanwhile() {
+fn a_snapshot_is_not_affected_by_commands_applied_while_it_is_being_read() {
     with_kv(|_, kv| {
         kv.apply(&entries(&commands())).expect("applies");
         let before = snapshot(kv, 1 << 20);

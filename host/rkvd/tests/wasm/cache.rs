@@ -114,7 +114,7 @@ fn a_damaged_entry_is_rebuilt() {
 }
 
 #[test]
-fn entries_of_other_engines_are_kept_and_unfinished_ones_removed() {
+fn cache_entries_of_other_engine_versions_are_kept_but_their_temp_files_are_removed() {
     let dir = TempDir::new().expect("a folder");
     let wasm = guest(&[]);
     assert!(compiles(dir.path(), &wasm));

@@ -225,7 +225,7 @@ fn a_snapshot_that_traps_is_found() {
 }
 
 #[test]
-fn an_answer_that_depends_on_the_heap_is_found() {
+fn a_response_that_depends_on_heap_addresses_is_reported() {
     let mut commands = vec!["add"; 40];
     commands.extend(["keep 3", "address", "address"]);
     let (_, finding) = find(&faulty(), &text(&commands));

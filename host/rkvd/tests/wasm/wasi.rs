@@ -140,7 +140,7 @@ fn is_equal_when_warm(word: &'static str, rules: Rules) -> bool {
 }
 
 #[test]
-fn results_do_not_depend_on_instance_seeds_or_caches_except_in_old_log_versions() {
+fn fresh_and_reused_wasm_instances_give_equal_results_except_under_old_log_versions() {
     on_guest_stack(|| {
         for word in ["seeded", "cached"] {
             assert!(is_equal_when_warm(word, Rules::NEWEST), "{word}");
@@ -150,7 +150,7 @@ fn results_do_not_depend_on_instance_seeds_or_caches_except_in_old_log_versions(
 }
 
 #[test]
-fn reading_the_seed_gives_repeatable_queries_and_causes_only_one_instance_rebuild() {
+fn a_module_that_reads_the_random_seed_has_repeatable_queries_and_is_rebuilt_only_once() {
     on_guest_stack(|| {
         let mut machine = Machine::start(MEMORY, 2_000_000);
         assert_eq!(

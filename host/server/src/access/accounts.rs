@@ -21,7 +21,8 @@ pub(crate) enum AccessError {
     #[error("{}: {}", AuthError::Invalid, .0)]
     Invalid(&'static str),
     #[error(
-        "the clock of this node is more than a day ahead of most others, so it makes no token that expires"
+        "the clock of this node is more than a day ahead of most other nodes, so this node cannot create a token that expires: \
+         correct the clock"
     )]
     WrongClock,
     #[error(transparent)]

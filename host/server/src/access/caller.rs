@@ -72,7 +72,9 @@ pub(crate) enum Refused {
     #[error("the certificate was revoked")]
     Revoked,
     /// This node's rights deny the request, but they may be outdated and the node cannot catch up.
-    #[error("this node cannot learn the present rights")]
+    #[error(
+        "this node cannot check the request: its copy of the access rights may be outdated, and it cannot catch up with the cluster"
+    )]
     Behind,
 }
 

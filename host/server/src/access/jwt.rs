@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn logout_pending_and_other_non_sign_in_tokens_are_refused() {
+    fn jwts_that_do_not_represent_a_completed_sign_in_are_refused() {
         assert!(expect_sign_in(&json!({}), &json!({})).is_err());
         for (header, mut claims, counts) in [
             (json!({ "typ": "logout+jwt" }), json!({}), false),

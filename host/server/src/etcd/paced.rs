@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stalled_client_receives_only_one_slice_and_then_unavailable() {
+    async fn a_stalled_client_gets_only_the_first_body_chunk_and_then_grpc_status_unavailable() {
         assert_eq!(read(2 * PATIENCE).await, (SLICE_BYTES, Code::Unavailable));
     }
 }

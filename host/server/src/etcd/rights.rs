@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_authenticate_auth_status_and_watch_need_no_credentials() {
+    fn only_the_authenticate_authstatus_and_watch_rpcs_need_no_credentials() {
         let methods = SERVICES.services().flat_map(|service| {
             let methods: Vec<_> = service.methods().collect();
             methods.into_iter().map(move |method| {

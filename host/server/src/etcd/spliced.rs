@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn spliced_fields_extend_the_message_length_and_hold_their_permit_until_sent() {
+    async fn fields_appended_to_a_grpc_message_update_its_length_and_reserve_memory_until_sent() {
         let budget = Arc::new(Semaphore::new(1));
         let permit = Arc::clone(&budget).try_acquire_owned().unwrap();
         let message = Full::new(Bytes::from_static(b"\0\0\0\0\x02ab"));

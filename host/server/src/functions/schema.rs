@@ -33,9 +33,12 @@ pub(crate) fn expect_tables(machine: &RaftMachine) -> Result<(), Problem> {
         let name = machine.handle.name();
         let detail = match machine.handle.active() {
             None => format!("{name} has no module on this node, so it has no schema"),
+            Some(active) if active.description.speaks(rkv_kv_api::PROTOCOL) => format!(
+                "{name} is a store, so it has no tables and no schema: `rkv export` and GET /keys read its keys"
+            ),
             Some(_) => format!(
                 "the module of {name} has no tables, so it has no schema: it takes its own encoding at \
-                 /machines/{name}/apply and /query"
+                 /machines/{name}/apply and /query. `rkv machine export` and `repair` work on the pairs of a stored machine"
             ),
         };
         let problem = Problem::new(StatusCode::CONFLICT, "no_schema", "No schema", detail);

@@ -325,7 +325,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_ends_with_the_first_delimiter_after_the_prefix() {
+    fn the_folder_of_a_key_ends_at_the_first_delimiter_after_the_listed_prefix() {
         assert_eq!(folder_of(b"a/b/c/d", b"a/", b"/"), Some(&b"a/b/"[..]));
         assert_eq!(folder_of(b"a//", b"a/", b"/"), Some(&b"a//"[..]));
         assert_eq!(folder_of(b"a::b::c", b"", b"::"), Some(&b"a::"[..]));

@@ -26,7 +26,9 @@ pub(crate) enum Error {
         /// The revision of the key, 0 if it does not exist.
         present: i64,
     },
-    #[error("the active module does not speak {PROTOCOL}: use /fsm/apply and /fsm/query")]
+    #[error(
+        "the active module does not speak {PROTOCOL}, the protocol of the key-value store: use /fsm/apply and /fsm/query"
+    )]
     NotKv,
     /// A delete was too large for one call, and the active module cannot delete in parts.
     #[error(
@@ -34,7 +36,9 @@ pub(crate) enum Error {
     )]
     Indivisible,
     /// The module declares the key-value protocol, but its response cannot be decoded.
-    #[error("the active module lists {PROTOCOL} and answers in another encoding")]
+    #[error(
+        "the active module declares the protocol {PROTOCOL}, but its response is not valid in that protocol"
+    )]
     BrokenModule,
     #[error(transparent)]
     TooManyListeners(#[from] TooManyListeners),

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transaction_counts_for_its_first_comparison_or_else_its_first_operation() {
+    fn a_transaction_is_attributed_to_the_key_of_its_first_compare_or_else_first_operation() {
         let put = PutRequest {
             key: b"written".to_vec(),
             ..PutRequest::default()
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_of_all_keys_counts_for_no_prefix() {
+    fn a_read_of_all_keys_is_attributed_to_the_empty_prefix() {
         let all = RangeRequest {
             key: vec![0],
             range_end: vec![0],

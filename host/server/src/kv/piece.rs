@@ -149,7 +149,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_parsed_piece_preserves_all_fields_of_the_range_response() {
+    fn a_partially_decoded_range_response_preserves_all_its_fields() {
         let mut piece = Piece::of(answer(response())).unwrap();
         let kvs = piece.kvs;
         assert_eq!((kvs.parts.len(), kvs.keys, kvs.bytes), (1, 3, 214));

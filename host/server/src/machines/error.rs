@@ -6,7 +6,7 @@ use crate::request::TooManyListeners;
 /// Why a call to a machine failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("a command has at least one byte")]
+    #[error("the command is empty: a command has at least one byte")]
     EmptyCommand,
     #[error(transparent)]
     TooManyListeners(#[from] TooManyListeners),

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn find_and_has_agree_with_the_standard_header_map_lookups() {
+    fn the_custom_header_lookups_give_the_same_results_as_those_of_header_map() {
         let mut headers = HeaderMap::new();
         for (name, value) in [("X-Own", "1"), ("Host", "2"), ("x-own", "3"), ("host", "4")] {
             let name = HeaderName::try_from(name).unwrap();

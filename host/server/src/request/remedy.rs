@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_remedy_depends_on_the_cause_of_a_refusal_not_on_its_message() {
+    fn the_suggested_fix_for_a_refused_restore_depends_on_the_cause_not_the_error_message() {
         let actions = |cause, relation| {
             let failure = Failure {
                 code: 0,

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn compare_finds_each_changed_pair_across_pages_until_its_budget_is_used_up() {
+    fn diffing_two_states_finds_each_changed_key_once_and_stops_when_over_budget() {
         let (mut rng, mut map) = (fastrand::Rng::with_seed(1), Map::default());
         let mut expected = BTreeMap::new();
         for row in 0..300 {

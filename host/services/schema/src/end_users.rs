@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_lists_the_functions_that_a_new_version_opens_or_closes_to_end_users() {
+    fn a_schema_diff_lists_functions_that_end_users_gain_or_lose_access_to() {
         let (users, anyone) = (json!({ "allow": "users" }), json!({ "allow": "anyone" }));
         let old = schema(json!({ "a": {}, "b": anyone, "gone": users, "same": users }));
         let new = schema(json!({

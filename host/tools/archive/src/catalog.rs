@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_point_selects_the_newest_preceding_base_and_the_segments_up_to_that_point() {
+    fn a_restore_uses_the_newest_base_backup_before_its_target_and_the_log_segments_up_to_it() {
         let all = catalog(&[&[
             base(1),
             segment(1, 4),

@@ -267,7 +267,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn missing_entries_count_as_a_gap_if_the_archiver_recorded_one_and_otherwise_as_missing() {
+    fn archive_history_distinguishes_gaps_recorded_by_the_archiver_from_missing_log_segments() {
         let overlapping = [
             segment(5, 9),
             segment(5, 7),
@@ -300,7 +300,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_incomplete_or_misdated_base_does_not_make_older_objects_deletable() {
+    fn an_incomplete_or_misdated_base_backup_does_not_let_older_backups_be_pruned() {
         let at = point(30);
         let without_part = Base {
             at,

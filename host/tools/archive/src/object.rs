@@ -44,7 +44,7 @@ pub enum Damage {
     #[error("belongs to another cluster, {0}")]
     Foreign(String),
     /// It was written under this name.
-    #[error("has the content of {0}")]
+    #[error("has the content of {0}, so the object was renamed or copied")]
     Renamed(String),
 }
 

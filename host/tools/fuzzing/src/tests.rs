@@ -129,7 +129,7 @@ fn fuzzed_messages_cause_no_panic() {
 }
 
 #[test]
-fn fuzzed_http_targets_cause_no_panic() {
+fn fuzzed_http_request_urls_cause_no_panic() {
     let seeds = rkv_server::fuzz::seeds();
     exercise("http_target", super::http_target, &seeds, 10_000);
 }

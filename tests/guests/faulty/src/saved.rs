@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wake_always_setting_survives_a_snapshot_and_restore() {
+    fn a_timer_set_by_the_wake_always_command_survives_a_snapshot_and_restore() {
         let mut machine = Faulty::default();
         assert_eq!(machine.next_wake(), None);
         apply(&mut machine, "wake-always");

@@ -44,7 +44,7 @@ fn the_in_memory_and_stored_variants_produce_identical_responses_and_snapshots()
 }
 
 #[test]
-fn a_bad_timer_traps_the_configured_number_of_times() {
+fn a_timer_that_traps_twice_still_fires_but_one_that_traps_three_times_does_not() {
     let mut host = Host::<StoredRows>::new();
     host.apply(at(1), r#"{"bad_timer":{"in_ms":1,"traps":2}}"#);
     assert_eq!(host.tick(at(2)).len(), 1);
@@ -76,7 +76,7 @@ fn fault_injection_commands_make_activation_restore_and_snapshot_fail() {
 }
 
 #[test]
-fn the_hidden_command_replies_differently_on_identical_stored_state() {
+fn the_command_that_uses_unstored_state_replies_differently_on_two_fresh_hosts() {
     let reply = || {
         Host::<StoredRows>::new()
             .apply(at(1), r#""hidden""#)

@@ -256,7 +256,7 @@ fn a_job_id_is_deduplicated_until_ten_minutes_after_the_job_is_done() {
 }
 
 #[test]
-fn only_the_first_job_that_is_ready_emits_an_event() {
+fn a_ready_event_is_emitted_only_when_the_queue_had_no_ready_job() {
     let mut cluster = Cluster::default();
     let add = r#"{"add":{"payload":1}}"#;
     cluster.apply(0, add);

@@ -316,7 +316,7 @@ fn colliding_map_keys_are_refused_even_if_the_map_filters_out_one_of_the_values(
 
 /// Without the short spellings, the set has the opposite order.
 #[test]
-fn a_large_set_of_maps_is_accepted_within_the_deserialization_limit() {
+fn importing_a_large_set_of_maps_does_not_exceed_the_deserialization_limit() {
     version!(periods { #[key] pub id: u32, pub all: BTreeSet<BTreeMap<Timestamp, u8>> });
     let period = |years| json!({format!("{}-01-31", 2000 + years): 1, format!("{}-01-31T00:00:00.000Z", 5000 - years): 2});
     let all: Vec<_> = (0..500).map(period).collect();
@@ -337,7 +337,7 @@ fn a_large_map_is_checked_for_colliding_keys_within_the_deserialization_limit() 
 }
 
 #[test]
-fn a_long_list_of_structs_is_accepted_within_the_deserialization_limit() {
+fn importing_a_long_list_of_structs_does_not_exceed_the_deserialization_limit() {
     version!(long { #[key] pub id: u32, pub lines: Vec<Line>, pub events: Vec<Payload> }
         #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
         pub enum Line {

@@ -152,7 +152,7 @@ fn an_invalid_value_is_refused_instead_of_being_replaced_by_a_default() {
 }
 
 #[test]
-fn a_loss_is_found_in_a_long_list_in_a_set_and_under_an_alias() {
+fn a_value_dropped_by_a_flattened_option_is_detected_inside_lists_and_sets() {
     #[data]
     #[derive(PartialEq, Eq, PartialOrd, Ord)]
     struct Item {

@@ -108,7 +108,7 @@ fn removing_a_variant_or_retyping_a_field_of_a_flattened_enum_is_reported() {
 }
 
 #[test]
-fn a_flattened_enum_beside_a_flattened_map_refuses_a_duplicate_tag_and_a_new_variant() {
+fn a_row_is_refused_if_a_flattened_map_duplicates_the_tag_of_a_flattened_enum() {
     macro_rules! marked {
         ($module:ident, $($variants:tt)*) => {
             version!($module { #[key] pub id: u8, pub meta: Option<Meta> }

@@ -37,7 +37,7 @@ fn an_argument_with_a_wrong_value_is_not_read_as_a_later_variant() {
 }
 
 #[test]
-fn a_later_variant_that_reads_all_members_is_accepted() {
+fn an_untagged_enum_may_fall_back_to_a_later_variant_that_keeps_all_input_fields() {
     #[data]
     #[serde(untagged)]
     enum Id {

@@ -78,7 +78,7 @@ fn imported_message_data_is_validated_in_nested_fields() {
 }
 
 #[test]
-fn a_version_that_adds_a_reply_handler_is_refused_if_imported_data_does_not_fit() {
+fn adding_a_reply_handler_is_refused_if_an_imported_message_does_not_match_its_type() {
     let mut test = Test::<TellsNested>::new();
     import(&mut test, &json!({"price": {"amount": 5}})).unwrap();
     refusal::<AsksNested>(&test).assert_contains("unknown field `price.amount`");

@@ -205,7 +205,7 @@ fn adding_a_reply_handler_is_refused_if_a_pending_message_uses_a_field_alias() {
 }
 
 #[test]
-fn an_edited_message_beyond_the_scan_limit_blocks_an_activation_if_possibly_incompatible() {
+fn an_edited_message_past_the_first_1000_blocks_an_activation_if_it_may_be_incompatible() {
     let mut telling = Test::<TellsShort>::new();
     send_many(&mut telling);
     edit(&mut telling, 1_000, json!({"cents": 5})).unwrap();
@@ -228,7 +228,7 @@ fn an_edited_message_beyond_the_scan_limit_blocks_an_activation_if_possibly_inco
 }
 
 #[test]
-fn an_imported_message_within_the_scan_limit_does_not_block_an_activation() {
+fn a_valid_imported_message_among_the_first_1000_does_not_block_an_activation() {
     let mut test = Test::<TellsShort>::new();
     import(&mut test, &json!({"cents": 5})).unwrap();
     send_many(&mut test);

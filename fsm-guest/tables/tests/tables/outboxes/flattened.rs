@@ -88,7 +88,7 @@ fn adding_a_flattened_option_or_skipping_its_empty_field_is_allowed_with_pending
 }
 
 #[test]
-fn verify_finds_an_invalid_message_beyond_the_scan_limit_of_the_activation() {
+fn the_verify_command_finds_an_invalid_message_past_the_1000_that_an_activation_checks() {
     macro_rules! with_address {
         ($module:ident, $text:ty) => {
             mod $module {

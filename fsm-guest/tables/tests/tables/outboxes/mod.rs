@@ -144,7 +144,7 @@ fn a_message_is_redelivered_after_its_lease_and_a_fail_with_an_old_receipt_is_ig
 }
 
 #[test]
-fn a_dead_letter_holds_back_its_key_until_it_is_retried_or_discarded() {
+fn a_dead_letter_blocks_later_messages_with_its_ordering_key_until_retried_or_discarded() {
     let mut test = Test::<Shop>::new();
     (1..=3).for_each(|number| send(&mut test, "a", number));
     for (number, verb, next) in [(1, "retry", 1), (1, "discard", 2)] {

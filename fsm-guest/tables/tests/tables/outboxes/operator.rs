@@ -117,7 +117,7 @@ fn a_partial_replacing_import_that_would_repeat_or_lose_messages_is_refused() {
 }
 
 #[test]
-fn a_merging_import_blocks_consumers_and_keeps_their_leases() {
+fn an_import_that_merges_into_an_outbox_blocks_acks_and_keeps_message_leases() {
     let mut test = Test::<Shop>::new();
     send(&mut test, "a", 1);
     let message = take(&mut test, "mail").remove(0);
@@ -157,7 +157,7 @@ fn deleting_a_message_is_refused_while_the_order_index_is_rebuilt() {
 }
 
 #[test]
-fn an_import_check_includes_the_size_of_change_feed_messages() {
+fn an_import_dry_run_includes_the_size_of_change_feed_messages() {
     let mut test = Test::<Shop>::new();
     let batch = |note: String| json!({"table": "orders", "rows": [{"id": 1, "note": note}]});
     let checked = inquire(&mut test, json!({"check": batch("x".repeat(1 << 20))}));

@@ -76,7 +76,7 @@ fn finishing_a_field_rename_is_refused_while_imported_messages_have_the_old_name
 }
 
 #[test]
-fn messages_beyond_the_scan_limit_are_checked_for_renames_by_their_declared_types() {
+fn messages_past_the_first_1000_are_checked_for_field_renames_by_their_declared_types() {
     let mut second = Test::<Second>::new();
     second
         .run(|tx| (0..1_000).try_for_each(|_| Second::send(tx)))

@@ -110,8 +110,8 @@ struct Followed {
 /// The log of the cluster lacks this entry of the archive, or has another one. Going on would join two histories.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the cluster no longer has the archived entry {0}, so its data was set back to an earlier copy. This place keeps the old history: \
-     archive to a new place"
+    "the cluster no longer has the archived entry {0}, so the cluster's data was set back to an earlier copy. This archive holds the old \
+     history and cannot be continued: run `rkv archive run` with a new place"
 )]
 struct SetBack(u64);
 

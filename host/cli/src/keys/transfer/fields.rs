@@ -52,7 +52,7 @@ impl Text {
         decoded(bytes).read_to_end(&mut utf8)?;
         let text = String::from_utf8(utf8).map_err(|error| {
             let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            anyhow!("line {}: this is not UTF-8", line_feeds(valid) + 1)
+            anyhow!("line {}: the input is not UTF-8", line_feeds(valid) + 1)
         })?;
         let (mut breaks, mut total) = (vec![0], 0);
         for block in text.as_bytes().chunks(BLOCK_BYTES) {
@@ -83,9 +83,9 @@ impl Text {
             let value = value.map_err(|error| {
                 let (first, reason) = (self.line(rest), reason(&error));
                 match error.line().saturating_sub(1) {
-                    0 => anyhow!("line {first}: this is not JSON: {reason}"),
+                    0 => anyhow!("line {first}: the input is not JSON: {reason}"),
                     more => anyhow!(
-                        "line {first}: this is not JSON: {reason} in line {}",
+                        "line {first}: the record that begins here is not JSON: {reason} in line {}",
                         first + more
                     ),
                 }

@@ -178,7 +178,8 @@ impl Reader {
         }
         if let Some(place) = self.unfinished {
             bail!(
-                "{place}: the list says that more keys follow. Export all of them, or remove the field `more`"
+                "{place}: the input is incomplete, because its field `more` says that more keys follow. Export all keys, \
+                 or remove the field `more`"
             );
         }
         if let Some(place) = self.keys_only {
@@ -221,14 +222,16 @@ fn lease(fields: &mut Fields<'_>) -> anyhow::Result<Life> {
     match number(fields, "lease")?.map(|id| id.parse::<f64>()) {
         None | Some(Ok(0.0)) => Ok(Life::Permanent),
         Some(Ok(_)) => Ok(Life::Unknown),
-        Some(Err(_)) => bail!("`lease` is not the id of a lease"),
+        Some(Err(_)) => bail!("`lease` is not the id of a lease: expected a number"),
     }
 }
 
 fn ttl(fields: &mut Fields<'_>) -> anyhow::Result<Option<Duration>> {
     let ttl = number(fields, "ttl")?.map(|text| duration(&text));
     match ttl.transpose().map_err(|why| anyhow!("`ttl`: {why}"))? {
-        Some(ttl) if ttl > MAX_TTL => bail!("`ttl`: it is out of range"),
+        Some(ttl) if ttl > MAX_TTL => {
+            bail!("`ttl`: the time to live is out of range, the maximum is 9000000000 seconds")
+        }
         ttl => Ok(ttl),
     }
 }
@@ -308,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_with_a_lease_is_never_permanent() {
+    fn an_imported_key_with_a_lease_is_never_parsed_as_non_expiring() {
         let minute = Life::For(Duration::from_secs(60));
         for (fields, life) in [
             (r#""lease":"7","ttl":60"#, minute),
@@ -363,7 +366,7 @@ mod tests {
                 "{told}"
             );
         }
-        assert_eq!(refusal(b"\n\"\xfc\""), "line 2: this is not UTF-8");
+        assert_eq!(refusal(b"\n\"\xfc\""), "line 2: the input is not UTF-8");
         let told = refusal(format!("[\n{},\n{{}}\n]", CONSUL[0]));
         assert!(told.starts_with("line 3 (item 2): "), "{told}");
     }

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_repeated_value_of_a_table_is_found() {
+    fn the_first_duplicate_key_within_a_table_is_found_with_both_line_numbers() {
         let of = |lines: u64| {
             let mut claims = Claims::default();
             for line in 0..lines {

@@ -160,7 +160,7 @@ impl Reader {
             if field.is_none() && !is_skipped {
                 let names: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
                 bail!(
-                    "line {number}: the column `{name:.100}` is none of {}: rename it, or pass it to --ignore",
+                    "line {number}: the column `{name:.100}` is not one of the table's columns ({}): rename the column, or skip it with --ignore",
                     names.join(", ")
                 );
             }
@@ -172,7 +172,9 @@ impl Reader {
 
         let is_absent = |field: &&String| header.iter().all(|name| !is_same_name(field, name));
         if let Some(name) = ignored.iter().find(is_absent) {
-            bail!("line {number}: the header has no column `{name}` for --ignore");
+            bail!(
+                "line {number}: the header has no column `{name}` for --ignore to skip: check the name given with --ignore"
+            );
         }
         let mut signs = Signs::default();
         if separator == '\t' {

@@ -52,10 +52,13 @@ fn read(
                 (Some(table), Some(row), _) => take(&header, &table, row.get())?,
                 (.., Some(last)) => drop(counters.insert(line.counter, last)),
                 _ if line.end => return Ok((header, counters)),
-                _ => bail!("line {} is no part of an export", lines.number),
+                _ => bail!(
+                    "line {} is not a row, a counter or the end marker of an export",
+                    lines.number
+                ),
             }
         }
-        bail!("its end is missing, so export it again")
+        bail!("the export is incomplete (its end is missing): export the data again")
     };
     read().with_context(|| format!("cannot use {}", path.display()))
 }

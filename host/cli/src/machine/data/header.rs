@@ -49,7 +49,7 @@ impl Header {
             let table = name.split_once('.').map_or(&**name, |(table, _)| table);
             if !names.contains(&table) {
                 bail!(
-                    "--ignore {name}: expected TABLE or TABLE.FIELD with a table of the export: {}",
+                    "--ignore {name}: expected TABLE or TABLE.FIELD, where TABLE is one of the export's tables: {}",
                     shown(names.join(", ").as_bytes())
                 );
             }
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_table_of_the_export_can_be_ignored() {
+    fn the_ignore_flag_refuses_a_table_that_is_not_in_the_export() {
         for (name, is_known) in [
             ("copy.memo", true),
             ("items", true),

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ignored_field_must_be_declared_or_in_a_row() {
+    fn the_ignore_flag_refuses_a_field_that_is_neither_declared_nor_in_any_row() {
         let column = json!({"name": "memo", "type": "string", "nullable": true, "required": false});
         let columns = serde_json::from_value(json!({"items": [column]})).unwrap();
         let names = ["items.memo", "items.hidden", "skipped.any"].map(str::to_owned);

@@ -163,7 +163,8 @@ impl Checked {
             let needed = self.growth.unsigned_abs().div_ceil(1 << 20);
             let room = room.max(0) >> 20;
             bail!(
-                "the rows need {needed} MiB, and the quota has room for {room}: raise it with `rkv machine activate NAME ID --quota-mb N`"
+                "the rows need {needed} MiB, but only {room} MiB of the quota are free: raise the quota with `rkv machine activate NAME \
+                 ID --quota-mb N`"
             );
         }
         Ok(())
@@ -297,7 +298,8 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
     }
     if rows == 0 && args.replace && !source.is_export() && args.file.as_os_str() == "-" {
         bail!(
-            "{UNCHANGED}: the input has no rows, so its writer has probably failed. To empty the table, import a file"
+            "{UNCHANGED}: the input has no rows, so the program that produced the input has probably failed. To empty the table, import \
+             from a file instead of standard input"
         );
     }
     if source.has_loss() && !args.lossy {
@@ -327,7 +329,9 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
         && !args.yes
         && !confirm("Import, although this may repeat or undo replies?")?
     {
-        bail!("{UNCHANGED}: an import that may repeat or undo replies needs confirmation (--yes)");
+        bail!(
+            "{UNCHANGED}: an import that may repeat or undo the effects of replies to outbox messages needs confirmation (--yes)"
+        );
     }
     let import = match client.begin_import(&tables, args.replace, &checksum).await {
         Err(error) if error.code() == Some("refused") => return Err(error).context(UNCHANGED),

@@ -36,7 +36,9 @@ impl Lines {
                 bail!("the file is a workbook or an archive: save it as CSV UTF-8")
             }
             [0x1f, 0x8b, ..] => {
-                bail!("the file is compressed: pipe it through `gunzip`, and read `-`")
+                bail!(
+                    "the file is compressed: pipe it through `gunzip`, and pass `-` as the file name"
+                )
             }
             _ if start.contains(&0) => {
                 bail!("the file is not UTF-8 text, and has no byte order mark: save it as UTF-8")

@@ -133,7 +133,7 @@ mod tests {
     use crate::machine::tables::schema_with;
 
     #[test]
-    fn an_import_warns_of_pending_replies_unless_their_outbox_is_replaced() {
+    fn an_import_warns_of_messages_awaiting_replies_unless_their_outbox_is_replaced() {
         let schema = schema_with(json!({
             "tables": {"pay": {"row": {}, "key": [], "version": 1, "indexes": {}, "stored": "old"}},
             "outboxes": {"pay": {"attempts": 1, "replies": false, "ever_replies": true, "changes": []}},

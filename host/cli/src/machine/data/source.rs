@@ -146,7 +146,8 @@ impl<'a> Source<'a> {
 
     /// The table of the service for a table of the export. `None` if the user has left the table out.
     fn target(&self, header: &Header, table: &str) -> anyhow::Result<Option<&'a str>> {
-        const ADVICE: &str = ": leave it out with --ignore, or activate a version that has it and import the whole file (with --replace for an outbox)";
+        const ADVICE: &str = ": leave the table out with --ignore, or activate a version that has the export's table \
+                              and import the whole file (with --replace for an outbox)";
         let target = header.target(self.schema, table);
         if target.is_none() && header.names().all(|name| name != table) {
             let advice = ", and the export has none either: correct the name, or delete the line";
@@ -158,7 +159,7 @@ impl<'a> Source<'a> {
         if target.is_none() {
             expect_table(self.schema, table, ADVICE)?;
             bail!(
-                "the service's table `{table}` is another table than `{table}` of the export{ADVICE}"
+                "the service's table `{table}` has the same name as the export's table `{table}`, but is a different table{ADVICE}"
             );
         }
         Ok(target)
@@ -224,7 +225,8 @@ impl<'a> Source<'a> {
             // CSV has no end mark, and a cell that is cut off would be a valid value.
             if self.lines.ends_in_line && self.args.file == Path::new("-") {
                 bail!(
-                    "the input ends within a line, so its writer has probably failed. If the last line is whole, add a line break"
+                    "the input ends in the middle of a line, so the program that produced the input has probably failed. If the last \
+                     line is complete, add a line break"
                 );
             }
             return Ok(row);
@@ -304,12 +306,15 @@ impl<'a> Source<'a> {
                     self.is_complete = true;
                     return Ok(None);
                 }
-                _ => bail!("expected a table and a row, a counter, or the end"),
+                _ => bail!(
+                    "expected a line of an export: `table` with `row`, a counter, or the end marker"
+                ),
             },
         };
         if fields.contains_key("$tag") {
             bail!(
-                "an import with `$tag` could not be repeated: use `rkv machine put`, or leave it out with --ignore"
+                "a row with `$tag` cannot be imported, because the import would not be repeatable: write the row with `rkv machine put`, \
+                 or leave out `$tag` with --ignore"
             );
         }
         let json = serde_json::to_string(&fields)?;
@@ -334,7 +339,7 @@ fn rename(
     for (old, new, value) in taken {
         if fields.insert(new.clone(), value).is_some() {
             bail!(
-                "`{old}` and another field of the export are both `{new}` in the service: leave one out with --ignore"
+                "`{old}` and another field of the export both map to the field `{new}` of the service: leave one out with --ignore"
             );
         }
     }

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_failure_rate_of_each_function_is_compared_with_its_own_baseline() {
+    fn a_functions_failure_rate_is_compared_with_its_rate_in_the_old_module_version() {
         let mut counts = Counts::new([&service("bid", 1_000, 100)]);
         assert!(counts.add(1, &service("bid", 1, 1)).is_none());
         assert!(counts.add(1, &service("bid", 100, 14)).is_none());

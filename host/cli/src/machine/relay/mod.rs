@@ -67,7 +67,7 @@ pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
             tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
             if stop.send_replace(true) {
                 bail!(
-                    "stopped at once: the messages in flight are sent again when their leases end"
+                    "the relay stopped at once after a second signal: the messages in flight are sent again when their leases end"
                 );
             }
         }

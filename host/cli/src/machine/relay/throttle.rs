@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_message_is_repeated_once_and_only_within_its_lease() {
+    fn a_message_refused_by_a_busy_receiver_is_resent_once_and_only_before_its_lease_ends() {
         let now = Instant::now();
         let (mut throttle, later, end) = (Throttle::new(32, now), now + SECOND, now + 5 * SECOND);
         for _ in 0..2 {

@@ -82,8 +82,9 @@ impl Access {
         send(client, "PUT", "/auth?enabled=true", "").await?;
         client.set_origins(&ORIGINS.map(str::to_owned)).await?;
 
-        let key = Ed25519KeyPair::from_seed_unchecked(&random()?)
-            .map_err(|error| anyhow!("cannot make a key: {error}"))?;
+        let key = Ed25519KeyPair::from_seed_unchecked(&random()?).map_err(|error| {
+            anyhow!("cannot make a key for signing test users' tokens: {error}")
+        })?;
         let x = BASE64_URL_SAFE_NO_PAD.encode(key.public_key());
         let issuer = NewIssuer::new(ISSUER, NAME, vec![self.machine.clone()])
             .claims(vec!["email".to_owned(), "name".to_owned()])
@@ -114,7 +115,7 @@ impl Access {
 fn random() -> anyhow::Result<[u8; 32]> {
     let mut bytes = [0; 32];
     let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map_err(|_| anyhow!("the system gives no random numbers"))?;
+    filled.map_err(|_| anyhow!("cannot create credentials for the development node, because the system gives no random numbers"))?;
     Ok(bytes)
 }
 

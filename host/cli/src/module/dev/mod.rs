@@ -151,7 +151,7 @@ async fn start(
             _ => report(&line),
         }
     }
-    bail!("the node did not start. It tries again when a file is saved")
+    bail!("the node did not start. Save a source file to try again")
 }
 
 /// Empties a data directory, but keeps its compiled modules, because compiling takes most of a start.
@@ -214,7 +214,7 @@ async fn follow(mut log: Log) -> anyhow::Result<()> {
     while let Some(line) = log.next_line().await? {
         report(&line);
     }
-    bail!("the node has ended")
+    bail!("the node has ended, so `rkv module dev` cannot continue")
 }
 
 /// Reloads the module whenever a file changes.
@@ -316,7 +316,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_masked_failure_is_shown_with_its_request_id() {
+    fn a_log_line_with_error_details_is_shown_with_the_details_and_its_request_id() {
         let masked = |line: &str| serde_json::from_str::<Line>(line).unwrap().masked();
         let line = r#"{"message":"failed","request_id":"a1","detail":"\"no `txt`\""}"#;
         assert_eq!(masked(line).unwrap(), "failed (request id a1): no `txt`");

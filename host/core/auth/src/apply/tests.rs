@@ -190,7 +190,7 @@ fn certificates_are_invalid_after_deletion_of_their_user_or_revocation() {
 }
 
 #[test]
-fn prolong_extends_only_login_tokens_that_have_not_been_revoked() {
+fn only_unrevoked_login_tokens_can_have_their_expiry_extended() {
     let mut auth = enabled();
     auth.apply(Kind::AddUser(user("a"))).unwrap();
     auth.apply(token("a", "", 10, 1)).unwrap();

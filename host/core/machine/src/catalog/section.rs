@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_round_trip_and_damaged_labels_are_refused() {
+    fn snapshot_chunk_headers_round_trip_and_damaged_headers_are_refused() {
         let module = ModuleId([7; 32]);
         let kinds = [
             Kind::Module(module),

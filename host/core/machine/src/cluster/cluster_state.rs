@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_family_id_is_unchanged_by_secret_rotation_and_snapshots() {
+    fn the_id_derived_from_the_first_cluster_secret_survives_secret_rotation_and_snapshots() {
         use rkv_wire::Wire;
 
         let mut cluster = ClusterState::default();
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn removed_nodes_stay_retired() {
+    fn the_id_of_a_removed_node_is_remembered_across_later_membership_changes() {
         let mut state = ClusterState::default();
         state.set_membership(membership(&[1, 2, 3]));
         state.set_membership(membership(&[1, 3]));

@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_proposal_is_a_decode_error_only_at_a_known_log_version() {
+    fn an_unknown_proposal_type_fails_to_decode_unless_its_log_version_is_newer_than_the_build() {
         let entry = |log_version| MachineEntry {
             proposal: Some(Proposal::Unknown),
             ..MachineEntry::empty(LogId::new_term_index(1, 2), log_version)

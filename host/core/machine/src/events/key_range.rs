@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn key_prefix_and_interval_ranges_contain_the_right_keys_and_report_their_common_prefix() {
+    fn each_kind_of_key_range_matches_the_right_keys_and_reports_their_common_prefix() {
         let key = KeyRange::key("a");
         assert!(key.contains(b"a") && !key.contains(b"a\0") && !key.contains(b""));
         assert_eq!((key.is_single(), key.stem()), (true, &b"a"[..]));

@@ -84,7 +84,9 @@ impl fmt::Display for EventId {
 
 /// The text is not an event id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("an event id is INDEX.POSITION, or INDEX for the end of an entry")]
+#[error(
+    "invalid event id: an event id is INDEX.POSITION, or INDEX for the end of an entry of the log"
+)]
 pub struct InvalidEventId;
 
 impl From<ParseIntError> for InvalidEventId {

@@ -157,7 +157,7 @@ async fn the_oldest_events_are_dropped_above_the_maximum_size() {
 }
 
 #[tokio::test]
-async fn a_slow_reader_gets_one_missed_message_and_continues() {
+async fn a_slow_reader_is_told_once_that_it_missed_events_and_then_continues() {
     let events = Events::with(RingLimits { events: 2, ..ROOMY });
     let mut reader = events.read(None, KeyRange::prefix("")).unwrap();
     apply(&events, 1, 5, "a");

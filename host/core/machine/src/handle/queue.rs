@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_that_has_or_loads_a_map_gets_a_shorter_queue() {
+    fn a_machine_that_has_or_is_loading_on_disk_state_has_a_lower_work_queue_limit() {
         let queue = Queue::new(&Arc::default());
         let full_after = |bytes| {
             let batch = Batch {
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_queue_advances_its_done_index_past_entries_of_other_machines() {
+    fn an_idle_machine_counts_the_log_entries_of_other_machines_as_applied() {
         let id = |index| Some(LogId::new_term_index(1, index));
         let dispatched = Arc::default();
         let queue = Queue::new(&dispatched);

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_query_above_half_of_a_limit_gets_one_warning_for_each_module() {
+    fn a_live_query_using_over_half_its_fuel_or_size_limit_warns_once_per_module() {
         let (mut costs, half) = (Costs::default(), MAX_FUEL / 2);
         let mut warning = |module: u8, message: &str, fuel: u64, bytes: usize| {
             let found = costs.warning(ModuleId([module; 32]), message.as_bytes(), fuel, bytes);

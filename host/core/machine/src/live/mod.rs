@@ -72,12 +72,12 @@ pub enum LiveError {
     NoService,
     /// The result exceeds [`MAX_LIVE_BYTES`].
     #[error(
-        "the result has {0} bytes, and a live query may return {MAX_LIVE_BYTES}: return a smaller page, or query without watch"
+        "the result has {0} bytes, and a live query may return at most {MAX_LIVE_BYTES}: return a smaller page, or query without watch"
     )]
     TooLarge(usize),
     /// The query needs too much fuel.
     #[error(
-        "the query has used {0} units of fuel, and a live query may use {MAX_FUEL}: read fewer rows, or query without watch"
+        "the query has used {0} units of fuel, and a live query may use at most {MAX_FUEL}: read fewer rows, or query without watch"
     )]
     TooCostly(u64),
     /// The reruns do not fit into their share of the machine's time.
@@ -86,7 +86,9 @@ pub enum LiveError {
     )]
     Behind,
     /// The payer of the query is out of fuel, for this much longer.
-    #[error("this live query needs more fuel than one caller may use")]
+    #[error(
+        "this live query needs more fuel than one caller may use: try again later, or read fewer rows"
+    )]
     Unpaid(Duration),
 }
 

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn cheap_queries_run_first_and_a_query_that_has_waited_too_long_ends() {
+    fn cheap_live_queries_are_rerun_first_and_one_that_waited_too_long_fails() {
         let (mut queries, now) = (Queries::default(), Instant::now());
         let (costly, _) = subscribe(&mut queries, None, "costly", 100_000_000);
         let (cheap, _) = subscribe(&mut queries, None, "cheap", 1_000);
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_without_fuel_delays_only_unshared_queries() {
+    fn a_user_out_of_fuel_does_not_delay_live_queries_shared_with_other_users() {
         let (mut queries, since) = (Queries::default(), Instant::now() - BEHIND);
         let (own, _) = subscribe(&mut queries, Some("ann"), "own", 0);
         let (costly, outcomes) = subscribe(&mut queries, Some("ann"), "costly", 0);

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_without_an_idempotency_key_drops_expired_keys_since_log_version_10() {
+    fn since_log_version_10_expired_idempotency_keys_are_dropped_even_by_a_command_without_one() {
         for version in [10, 9] {
             let mut meta = MachineMeta::default();
             send(&mut meta, 1, version, 0, Some("key"));

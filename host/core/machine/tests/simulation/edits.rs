@@ -85,7 +85,7 @@ fn walk(seed: u64, engine: &Engine) -> Checked<BTreeSet<u32>> {
 }
 
 #[test]
-fn edits_have_the_same_effect_after_restarts_snapshots_and_switches() {
+fn raw_imports_and_repairs_have_the_same_effect_after_restarts_snapshots_and_module_changes() {
     let (modules, seed) = (Modules::new(), crate::number("RKV_SEED").unwrap_or(1));
     let codes = rkv_wasm::with_guest_stack(|| walk(seed, &modules.engine))
         .unwrap()

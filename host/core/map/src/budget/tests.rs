@@ -34,7 +34,7 @@ fn on_a_shared_disk_the_reserve_and_log_budget_scale_with_the_space_the_node_can
 }
 
 #[test]
-fn every_operation_fits_beside_the_default_quota_and_a_full_log() {
+fn maintenance_operations_fit_on_a_disk_with_a_full_default_quota_and_a_full_log() {
     for total_mib in [32, 64, 128, 1 << 10, 4 << 10, 100 << 10, 4 << 20] {
         let empty = disk(total_mib, total_mib);
         let size = empty.default_quota();
@@ -91,7 +91,7 @@ fn a_disk_space_error_states_the_needed_space_the_available_space_and_a_remedy()
 }
 
 #[test]
-fn a_node_that_is_full_of_old_data_can_receive_a_small_state() {
+fn a_node_with_a_nearly_full_disk_can_receive_a_small_snapshot_that_replaces_its_data() {
     let receive = |size_mib, replaced_mib| Operation::Receive {
         size: size_mib * MIB,
         arrived: 0,
@@ -131,7 +131,7 @@ fn two_operations_cannot_reserve_the_same_free_space() {
 }
 
 #[test]
-fn room_to_grow_shrinks_with_unflushed_writes_and_grows_with_unused_pages() {
+fn disk_space_for_map_growth_excludes_unflushed_writes_and_includes_unused_pages() {
     let room_mib = |free_mib, [file, data, unflushed]: [u64; 3]| {
         let [file, data, unflushed] = [file, data, unflushed].map(|mib| mib * MIB);
         let map = MapSizes {
@@ -165,7 +165,7 @@ fn room_to_grow_shrinks_with_unflushed_writes_and_grows_with_unused_pages() {
 }
 
 #[test]
-fn a_shared_disk_limits_the_log_of_all_members_unless_it_is_full() {
+fn the_member_with_the_least_usable_disk_space_limits_the_log_unless_its_disk_is_full() {
     let own = disk(1_024, 1_000).with_own(24 * MIB);
     let share = |free_mib| {
         let other = disk(2_048, free_mib).with_own(24 * MIB);

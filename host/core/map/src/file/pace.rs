@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_begin_at_half_of_a_limit_are_bounded_and_end_when_a_flush_is_stuck() {
+    fn a_writer_is_paused_for_a_bounded_time_once_the_flush_backlog_exceeds_half_its_limit() {
         let (mut pace, start) = (Pace::default(), Instant::now());
         let backlog = |memory| Backlog {
             memory,

@@ -58,7 +58,7 @@ mod tests {
     use crate::stats::live_key;
 
     #[test]
-    fn a_key_is_known_absent_only_if_greater_than_the_last_key_with_the_same_first_byte() {
+    fn a_key_needs_no_disk_lookup_only_if_it_sorts_after_all_keys_with_the_same_first_byte() {
         let mut map = Map::default();
         for key in [&b"a1"[..], b"a5", b"b", b"\xff\xff"] {
             map.set(key, Some(b"")).unwrap();

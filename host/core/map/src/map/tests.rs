@@ -75,7 +75,7 @@ fn a_transaction_buffers_each_changed_key_once_and_no_key_created_and_then_delet
 
 /// Nodes of different releases must add flush points at the same commands.
 #[test]
-fn every_write_and_its_undoing_count_towards_a_flush_point() {
+fn writes_and_undone_writes_both_count_towards_the_flush_threshold() {
     let mut map = Map::default();
     map.set(b"key", Some(&[0; 50])).unwrap();
     let mark = map.mark();
@@ -161,7 +161,7 @@ fn scans_that_skip_deleted_ranges_never_miss_a_pair() {
 }
 
 #[test]
-fn a_bounded_map_drops_a_rollback_state_that_exceeds_the_key_limit() {
+fn a_rollback_state_with_too_many_keys_is_dropped_only_if_the_limit_is_enabled() {
     for is_bounded in [false, true] {
         let mut map = Map::default();
         map.set_bounded(is_bounded);

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_written_page_is_remembered_until_overwritten_truncated_or_synced() {
+    fn duplicate_write_detection_forgets_a_page_after_an_overwrite_truncation_or_sync() {
         let mut written = Written::default();
         for start in [0, 4, 8, 12, 16] {
             written.note(start, start + 4, Some(7));

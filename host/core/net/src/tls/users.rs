@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_user_is_flagged_while_the_last_certificate_expires_soon_or_is_from_the_old_ca() {
+    fn a_user_is_flagged_if_their_last_seen_certificate_expires_soon_or_is_from_the_old_ca() {
         let (users, own) = (Users::default(), [b"new".to_vec(), b"old".to_vec()]);
         let show = |issuer: &[u8], days: i64| {
             let shown = Contents {

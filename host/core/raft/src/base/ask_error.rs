@@ -6,7 +6,7 @@ use rkv_types::NodeId;
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
     /// There is no such member.
-    #[error("node {0} is no member")]
+    #[error("node {0} is not a member of this cluster")]
     NoMember(NodeId),
     /// The node does not answer, or its version does not know the request.
     #[error("node {0} has not answered: {1}")]

@@ -25,8 +25,8 @@ pub enum MembershipError {
     Unfit(String),
     /// Without the node too few voters would answer. Nothing was changed.
     #[error(
-        "without node {id} the cluster could not commit anything: of the remaining voters, {silent:?} do \
-         not answer. Start or remove them first"
+        "removing node {id} would leave the cluster without a quorum: of the remaining voters, {silent:?} do not answer. Start or remove \
+         those voters first"
     )]
     CostsQuorum {
         /// The node to remove.
@@ -38,7 +38,7 @@ pub enum MembershipError {
     #[error("another membership change or leadership transfer is in progress")]
     Busy,
     /// The node is a learner that cannot vote yet, for this reason.
-    #[error("{0}; repeat this request to promote it")]
+    #[error("{0}; repeat this request to promote the node to a voter")]
     CatchingUp(String),
     /// The change could not be proposed, or its outcome is unknown.
     #[error(transparent)]

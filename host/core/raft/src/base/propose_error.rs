@@ -32,7 +32,7 @@ impl fmt::Display for FailedAt {
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum ProposeError {
     /// Another node leads. Nothing was proposed.
-    #[error("node {id} leads")]
+    #[error("this node is not the leader: the leader is node {id}")]
     NotLeader {
         /// The leader.
         id: NodeId,
@@ -49,13 +49,15 @@ pub enum ProposeError {
     #[error("{0}")]
     Forming(String),
     /// Too many proposals are in flight on this node. Nothing was proposed.
-    #[error("{limit} proposals are in flight on this node already")]
+    #[error(
+        "{limit} proposals are in flight on this node already, which is the limit: try again later"
+    )]
     Overloaded {
         /// The limit of proposals in flight.
         limit: usize,
     },
     /// The memory of the state machine is nearly used up. Nothing was proposed.
-    #[error("the state machine uses {used} of {limit} bytes of memory")]
+    #[error("the state machine uses {used} of {limit} bytes of memory, so the command was refused")]
     Full {
         /// Bytes in use.
         used: u64,
@@ -96,11 +98,11 @@ pub enum ProposeError {
     Loading,
     /// There is no room for another idempotency key. The command had no effect.
     #[error(
-        "the state machine has to remember {MAX_KEYS} idempotency keys of the last minute already"
+        "the state machine already holds the maximum of {MAX_KEYS} idempotency keys from the last minute: try again later"
     )]
     TooManyKeys,
     /// The active module does not speak the protocol of the command. Nothing was proposed.
-    #[error("the active module does not speak {0}")]
+    #[error("the active module does not speak {0}, the protocol of this command")]
     OtherProtocol(String),
     /// An earlier command with the same idempotency key was applied, and its response is not kept.
     #[error("the command was applied before, at log index {index}, and its response is not kept")]
@@ -110,17 +112,19 @@ pub enum ProposeError {
     },
 
     /// The batch has ended before this command. Nothing was proposed.
-    #[error("the batch has ended before this command: send the command again")]
+    #[error("the batch was stopped before this command was run: send the command again")]
     Unsent,
     /// The idempotency key belongs to another command. This one had no effect.
     #[error("the idempotency key was used for another command in the last ten minutes")]
     KeyReused,
     /// Users or roles have changed since the rights of the caller were checked. The command had no effect.
-    #[error("users or roles have changed since the rights of the caller were checked")]
+    #[error(
+        "users or roles have changed since the rights of the caller were checked, so the command had no effect: send it again"
+    )]
     RightsChanged,
     /// The entry needs a later log version than the cluster has. Nothing was proposed.
     #[error(
-        "this needs log version {needed}, and the cluster's upgrade is not finished: update all nodes, then run \
+        "this request needs log version {needed}, and the cluster's upgrade is not finished: update all nodes, then run \
          `rkv upgrade finish`"
     )]
     UnfinishedUpgrade {

@@ -134,17 +134,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn rounds_with_distant_peers_overlap() {
+    async fn request_batches_to_high_latency_peers_overlap_in_time() {
         assert_eq!(starts(Pace::at_distance(40 * MS, 100), 40).await, every(5));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn rounds_with_near_peers_do_not_overlap() {
+    async fn request_batches_to_low_latency_peers_are_sent_one_at_a_time() {
         assert_eq!(starts(Pace::at_distance(MS, 100), 15).await, every(15));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_number_of_concurrent_rounds_is_bounded() {
+    async fn the_number_of_request_batches_in_flight_is_bounded() {
         let distant = Pace::at_distance(40 * MS, 100);
         assert_eq!(starts(distant, 1_000).await.len(), DISTANT_ROUNDS);
     }

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_restart_between_two_rounds_delays_the_bootstrap_by_another_round() {
+    fn a_peer_restart_between_two_discovery_polls_delays_the_bootstrap_by_another_poll() {
         let mut a = rule("a", "ab", 1);
         let round = |process| [empty("a", "ab", 1), empty("b", "ab", process)];
         assert_eq!(a.decide(&round(2)), Step::Confirm);

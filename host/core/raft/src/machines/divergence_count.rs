@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn another_module_or_an_hour_without_differences_resets_the_count() {
+    fn the_divergence_count_resets_after_a_module_change_or_an_hour_without_divergence() {
         let (mut differences, now) = (DivergenceCount::default(), Instant::now());
         for _ in 0..4 {
             differences.add(Some(3), 10, now);

@@ -41,13 +41,15 @@ pub(crate) struct Repairs {
 /// Why a node does not send its snapshot.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DonateError {
-    #[error("its own state is quarantined")]
+    #[error("the state of the node that was asked for a snapshot is quarantined")]
     Quarantined,
     #[error("node {0} is not a member")]
     NotMember(NodeId),
-    #[error("its snapshot does not reach far enough; it is taking a new one")]
+    #[error(
+        "the newest snapshot of the node that was asked is too old, and that node is taking a new snapshot"
+    )]
     NotYet,
-    #[error("it cannot read its snapshot: {0}")]
+    #[error("the node that was asked cannot read its snapshot: {0}")]
     Storage(String),
 }
 

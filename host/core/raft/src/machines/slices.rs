@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn batch_slices_grow_to_a_limit_for_cheap_commands_and_shrink_at_once_for_costly_ones() {
+    async fn more_commands_of_a_batch_are_proposed_at_once_if_cheap_and_fewer_if_costly() {
         let slices = Slices::default();
         let mut counts = Vec::new();
         for fuel in [[1_000; 7].as_slice(), &[5_000_000, u64::MAX, 0]].concat() {

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clock_runs_while_this_node_leads_with_a_quorum() {
+    fn the_machine_clock_advances_only_while_this_node_leads_with_a_quorum() {
         let start = Instant::now();
         let mut reading = Reading {
             term: 0,

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tick_burst_continues_while_the_map_shrinks_and_pauses_after_slow_ticks() {
+    fn timer_ticks_run_back_to_back_while_they_delete_keys_but_pause_after_a_slow_tick() {
         let (mut burst, mut view) = (Burst::default(), View::default());
         view.usage.wake_ms = Some(0);
         let mut pause = |pairs, elapsed| {

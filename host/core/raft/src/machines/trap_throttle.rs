@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_delays_after_traps_add_up_to_a_limit() {
+    fn the_throttling_delay_of_a_client_accumulates_with_each_trap_up_to_a_limit() {
         let throttle = TrapThrottle::new();
         let now = Instant::now() + Duration::from_secs(9);
         let ms = Duration::from_millis;
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn trap_delay_beyond_the_wait_limit_does_not_accumulate() {
+    fn throttling_delay_beyond_the_wait_limit_is_not_carried_over_to_later_commands() {
         let throttle = TrapThrottle::new();
         let (now, limit) = (Instant::now(), MAX_DELAY / 2);
         for _ in 0..100 {

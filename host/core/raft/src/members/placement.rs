@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_joining_node_replaces_a_silent_member_of_the_same_name_or_address_or_reports_a_conflict() {
+    fn a_joining_node_replaces_a_member_with_its_name_or_address_only_if_that_is_unresponsive() {
         use Placement::{AddressInUse, NameInUse, Replace, Unlisted};
         for (name, list, members, placement) in [
             ("c", "abc", "a b c?@", Replace(vec![3])),

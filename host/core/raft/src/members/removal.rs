@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_counts_as_removed_when_the_voters_that_do_not_refuse_the_node_are_no_majority() {
+    fn a_node_considers_itself_removed_once_at_least_half_of_the_voters_refuse_it() {
         for (voters, enough) in [(1, 1), (2, 1), (3, 2), (4, 2), (5, 3), (7, 4)] {
             let refused = vec![Some(true); enough];
             assert_eq!(judge(&refused, voters), Some(true), "{enough} of {voters}");

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_may_overdraw_the_allowance_and_later_commands_are_refused_until_a_refill() {
+    fn a_command_may_exceed_the_write_budget_and_later_ones_are_refused_until_a_refill() {
         let room = Allowance::default();
         room.set(10);
         let taken = [9, 99, 1].map(|bytes| room.try_take(bytes));

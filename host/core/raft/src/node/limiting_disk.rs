@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn growth_is_limited_by_the_majority_with_the_most_room() {
+    fn state_growth_is_limited_by_the_fullest_disk_in_the_majority_with_the_most_free_space() {
         let room = |rooms: &[i64], voters, expected| {
             let (id, space) = (1, Space::UNLIMITED);
             let disks = rooms.iter().map(|&room| Disk {

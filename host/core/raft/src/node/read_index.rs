@@ -66,7 +66,7 @@ pub enum ReadError {
     #[error("{0}")]
     NoQuorum(String),
     /// Getting the read index, or applying the log up to it, took too long.
-    #[error("no confirmed read index within {0:?}")]
+    #[error("this node could not confirm within {0:?} that its state is up to date")]
     Deadline(Duration),
     /// Too many queries wait on this node.
     #[error("too many queries are waiting on this node")]

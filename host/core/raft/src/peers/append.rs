@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_entry_with_ca_keys_fails_a_connection_without_tls_and_is_not_sent() {
+    async fn sending_an_entry_with_ca_private_keys_without_tls_fails_and_transmits_nothing() {
         let (leader, mut follower) = connected().await;
         let next = Some(rkv_auth::AuthorityPair::default());
         let rotate = rkv_auth::Kind::Rotate(rkv_auth::Rotation { after: 0, next });

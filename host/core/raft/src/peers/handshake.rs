@@ -138,16 +138,18 @@ pub(crate) enum Refusal {
     OldBuild { needed: u32 },
     #[error("it belongs to cluster {0}")]
     OtherCluster(ClusterId),
-    #[error("it is node {0}")]
+    #[error("that address belongs to node {0}, not to the expected node")]
     OtherNode(NodeId),
     #[error(
-        "its data directory is not the one that the cluster knows for node {0}: a wiped node must \
+        "the data directory of node {0} is not the one that the cluster knows for that node: a wiped node must \
          come back under a new id"
     )]
     OtherInstance(NodeId),
-    #[error("it waits for an invitation into a cluster")]
+    #[error(
+        "the node at that address belongs to no cluster yet, and waits for an invitation into a cluster"
+    )]
     NotInvited,
-    #[error("node {0} was removed from the cluster: a removed node comes back under a new id")]
+    #[error("node {0} was removed from the cluster: a removed node can rejoin only under a new id")]
     Retired(NodeId),
     #[error("{0}")]
     Other(String),
@@ -300,7 +302,10 @@ mod tests {
     async fn a_refusal_reaches_the_dialler_with_its_reason() {
         let (greeted, received) = meet(Support::own(), Err(Refusal::OtherNode(7))).await;
         let error = greeted.unwrap_err().to_string();
-        assert_eq!(error, "turned away by peer: it is node 7");
+        assert_eq!(
+            error,
+            "turned away by peer: that address belongs to node 7, not to the expected node"
+        );
         assert_eq!(received, Err(Refusal::OtherNode(7)));
     }
 

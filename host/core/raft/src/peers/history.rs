@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn term_changes_of_purged_entries_are_persisted_and_later_changes_track_the_log() {
+    async fn the_term_history_keeps_purged_entries_and_follows_rewrites_of_the_remaining_log() {
         let folder = tempfile::tempdir().unwrap();
         let database = Database::open(folder.path().join("node.redb")).unwrap();
         let history = History::open(database.clone()).unwrap();

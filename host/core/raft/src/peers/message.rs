@@ -225,7 +225,7 @@ mod tests {
     /// No valid append may exceed the limit on the number of parts in a message, because that
     /// append could never be replicated.
     #[test]
-    fn the_largest_append_with_the_most_parts_is_accepted() {
+    fn an_append_request_with_the_maximum_number_of_entries_can_be_decoded() {
         const MOST_ENTRIES: u64 = 4_096;
         let mark = Some(Mark {
             index: u64::MAX,

@@ -88,7 +88,8 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_commit_notice_is_superseded_by_entries_or_sent_after_the_maximum_delay() {
+    async fn a_commit_index_update_is_sent_with_the_next_entries_or_alone_after_the_maximum_delay()
+    {
         let mut outgoing = outgoing(&[(1, 2), (2, 2), (2, 4), (4, 4)]);
         assert_eq!(sent_at_once(&mut outgoing), [1, 2]);
         let held_since = Instant::now();
@@ -97,7 +98,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_delayed_commit_notice_is_sent_at_once_when_the_follower_starts_waiting() {
+    async fn a_delayed_commit_index_update_is_sent_at_once_when_the_follower_starts_waiting() {
         let mut outgoing = outgoing(&[(1, 2), (2, 2)]);
         assert_eq!(sent_at_once(&mut outgoing), [1]);
         outgoing.can_wait = false;
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_delayed_commit_notice_is_sent_when_the_session_ends() {
+    async fn a_delayed_commit_index_update_is_sent_when_the_replication_session_ends() {
         let mut outgoing = Outgoing::new(iter([append_request(2, 2)]));
         outgoing.can_wait = true;
         assert_eq!(sent_at_once(&mut outgoing), [0]);

@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_is_distant_once_all_samples_are_slow() {
+    fn the_latency_estimate_of_a_peer_rises_only_once_all_round_trip_samples_are_slow() {
         let trips = RoundTrips::default();
         trips.note(MS);
         for _ in 0..SAMPLES {

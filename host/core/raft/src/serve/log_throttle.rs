@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_logged_once_and_the_number_of_lines_is_limited() {
+    fn duplicate_log_lines_are_suppressed_and_the_number_of_lines_per_window_is_limited() {
         let mut window = Window::begin();
         assert!(window.admits("a".to_owned()));
         assert!(!window.admits("a".to_owned()));

@@ -177,7 +177,7 @@ fn a_quota_rule_added_during_writes_counts_the_keys_exactly() {
 }
 
 #[test]
-fn a_refusal_rolls_back_the_command_and_the_state_of_all_rules() {
+fn a_command_refused_by_one_key_rule_is_undone_along_with_the_state_of_all_rules() {
     with_store(|mut store| {
         let rules = vec![
             rule("quota", "", &[("keys", "2")]),

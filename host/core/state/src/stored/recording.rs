@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_recording_keeps_a_rare_call_and_its_prior_state_while_evicting_frequent_calls() {
+    fn the_call_history_for_dry_runs_keeps_a_rare_call_while_evicting_frequent_calls() {
         let (mut recording, mut map) = (Recording::default(), Map::default());
         write(&mut recording, &mut map, "", (b"a", b"before"));
         let before = map.stats().live;
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_is_bounded_and_is_cleared_by_an_untracked_change_or_a_catalog_change() {
+    fn the_call_history_for_dry_runs_is_bounded_and_cleared_by_a_huge_write_or_a_catalog_change() {
         let (mut recording, mut map) = (Recording::default(), Map::default());
         for key in 0..20 {
             write(&mut recording, &mut map, "put", (&[key], &vec![0; 1 << 20]));

@@ -292,7 +292,7 @@ fn low_disk_space_limits_map_growth_allows_deletes_and_drops_the_rollback_state(
 }
 
 #[test]
-fn a_command_is_undone_if_its_protected_rollback_data_does_not_fit_on_the_disk() {
+fn a_command_is_undone_if_the_old_values_that_a_rollback_needs_do_not_fit_on_the_disk() {
     with_rows(|_, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":100,"bytes":900}}"#);
         let protected = RollbackState::new(2, true, 0);

@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn the_record_tells_whether_the_entry_was_applied_before() {
+    fn the_crash_record_tells_whether_the_crashing_entry_was_once_applied_successfully() {
         let node = CrashingNode::new();
         node.run(0, LogIndex::MAX);
         for _ in 0..2 {
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_reboot_all_entries_count_as_applied() {
+    fn after_a_host_reboot_no_existing_log_entry_is_suspected_of_causing_a_crash() {
         let before = Record {
             boot: [8; 16],
             next: 3,

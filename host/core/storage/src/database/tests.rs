@@ -20,7 +20,7 @@ fn the_node_identity_survives_reopening_the_database() {
 }
 
 #[test]
-fn a_pending_password_is_stored_until_cleared() {
+fn a_new_password_hash_for_a_user_is_kept_in_the_node_database_until_cleared() {
     let (_temp, database) = database();
     assert_eq!(database.new_password().unwrap(), None);
     let user = NewUser::new("root".to_owned(), Some("hash".to_owned()));
@@ -79,7 +79,7 @@ fn renewing_the_cluster_id_clears_the_stored_term_changes() {
 }
 
 #[test]
-fn an_old_format_database_is_upgraded_only_when_marked_current() {
+fn an_old_format_database_is_upgraded_only_on_request_and_not_when_opened() {
     let (temp, database) = database();
     assert!(database.is_current().unwrap());
     let as_format_1 = database.change_meta("commit", |meta| {

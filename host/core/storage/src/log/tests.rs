@@ -317,7 +317,7 @@ async fn reads_span_entries_on_disk_and_in_memory_and_respect_the_size_limit() {
 }
 
 #[tokio::test]
-async fn the_byte_count_after_an_entry_on_disk_stays_correct_after_appends_and_truncations() {
+async fn the_size_of_the_log_after_an_on_disk_entry_stays_correct_after_appends_and_truncations() {
     let mut log = open_with(&disk(), with_tail(0));
     for (term, range, expected) in [(1, 0..9, 5), (1, 9..12, 8), (2, 2..6, 2)] {
         let before = u64::checked_sub(range.start, 1).map(|index| id(1, index));
@@ -392,7 +392,7 @@ async fn a_damaged_frame_before_the_last_is_an_error_and_not_the_end_of_the_log(
 
 /// Without its header, an extent looks like free space.
 #[tokio::test]
-async fn an_extent_with_a_damaged_header_is_an_error() {
+async fn a_damaged_block_header_in_the_log_file_is_an_error() {
     for damaged in 0..4 {
         let (backend, header) = (closed_log(700).await, 4096 + damaged * (16 << 10));
         assert!(backend.size().unwrap() > 4096 + 3 * (16 << 10));

@@ -14,7 +14,7 @@ const SHOWN_BYTES: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Finding {
     /// An entry had another result than in the baseline run.
-    #[error("entry {entry} comes out differently")]
+    #[error("the result of entry {entry} comes out differently in two runs")]
     Outcome {
         /// Number of the entry, from 1.
         entry: u64,
@@ -26,7 +26,7 @@ pub enum Finding {
         here: String,
     },
     /// Two snapshots of the same state differ.
-    #[error("{what} differs from byte {offset} on")]
+    #[error("{what} differs from another snapshot of the same state, from byte {offset} on")]
     Snapshot {
         /// Which snapshot.
         what: &'static str,
@@ -38,7 +38,9 @@ pub enum Finding {
         found: String,
     },
     /// The module trapped on a timer, in an entry without a command.
-    #[error("the module fails on what is due at entry {entry}, which has no command: {kind}")]
+    #[error(
+        "the module fails on a timer that is due at entry {entry}, which has no command: {kind}"
+    )]
     Timer {
         /// Number of the entry, from 1.
         entry: u64,
@@ -54,7 +56,7 @@ pub enum Finding {
         failure: Failure,
     },
     /// A query had different answers before and after a restore.
-    #[error("a query is answered differently by a restored state")]
+    #[error("a query is answered differently by a restored state than by the original state")]
     Query {
         /// The query as text.
         query: String,
@@ -70,7 +72,9 @@ pub enum Finding {
         when: &'static str,
     },
     /// A snapshot is too large for a check, or has no end.
-    #[error("a snapshot has more than {limit} bytes, or no end")]
+    #[error(
+        "a snapshot has more than {limit} bytes, which is the limit of a check, or the snapshot never ends"
+    )]
     SnapshotTooLarge {
         /// The limit in bytes.
         limit: usize,
@@ -105,7 +109,7 @@ pub enum Finding {
         entry: u64,
     },
     /// The map of a stored machine depends on when its instance is replaced.
-    #[error("the answers are the same, but the map at the end is another")]
+    #[error("the answers are the same, but the final stored state differs between two runs")]
     Map,
     /// The check would take too long.
     #[error("the module used more than {limit} units of fuel, the limit of a check")]
@@ -221,7 +225,10 @@ mod tests {
     fn a_snapshot_mismatch_is_shown_from_the_first_differing_byte() {
         assert_eq!(same_bytes("it", b"abc", b"abc"), Ok(()));
         let finding = same_bytes("it", b"abc", b"abd").unwrap_err();
-        assert_eq!(finding.to_string(), "it differs from byte 2 on");
+        assert_eq!(
+            finding.to_string(),
+            "it differs from another snapshot of the same state, from byte 2 on"
+        );
         let lines = [
             "expected  hex:63 (3 bytes in all)",
             "found     hex:64 (3 bytes in all)",

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn generated_commands_repeat_each_example_unchanged_part_of_the_time() {
+    fn generated_commands_include_unmodified_copies_of_each_example_command() {
         let examples = [b"first".to_vec(), b"second".to_vec()];
         let commands = commands_for(&description(&[]), &examples, 1000, &mut Rng::with_seed(1));
         for example in &examples {

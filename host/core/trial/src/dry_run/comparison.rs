@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn events_differ_if_missing_or_split_differently_into_key_and_data() {
+    fn a_dry_run_reports_missing_events_and_events_with_a_shifted_key_data_boundary() {
         let mut comparison = Comparison::default();
         let old = record(1, response(b""), &[("a", "bc")]);
         add_results(

@@ -74,8 +74,7 @@ async fn a_replay_reproduces_the_response_and_fuel_even_with_hidden_instance_sta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_call_stays_replayable_after_writes_and_a_migration_but_a_successful_call_does_not()
- {
+async fn only_failed_calls_stay_replayable_after_later_writes_and_a_migration() {
     let (mut node, stored) = (Node::start().await, guest("rkv-rows-stored"));
     node.activate(&stored).await;
     node.write_intervals(1).await;
@@ -120,7 +119,7 @@ async fn a_failed_call_stays_replayable_after_writes_and_a_migration_but_a_succe
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_commands_and_queries_are_grouped_and_replayable_in_memory_and_stored_machines() {
+async fn failed_commands_and_queries_are_grouped_and_replay_with_the_same_error() {
     for name in ["rkv-rows", "rkv-rows-stored"] {
         let mut node = Node::start().await;
         node.activate(&guest(name)).await;
@@ -195,7 +194,7 @@ async fn a_call_can_be_replayed_on_another_module_and_a_dry_run_retries_recent_f
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn edits_of_raw_pairs_are_atomic_and_can_block_commands_until_the_last_edit() {
+async fn direct_edits_of_machine_state_are_atomic_and_can_block_commands_until_the_last_edit() {
     use rkv_kv_api::Message;
 
     let (mut node, stored) = (Node::start().await, guest("rkv-rows-stored"));

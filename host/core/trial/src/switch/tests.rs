@@ -58,7 +58,7 @@ async fn a_dry_run_detects_state_missing_from_the_snapshot_by_replaying_a_recent
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_always_throwing_function_blocks_a_switch_unless_the_active_version_throws_too() {
+async fn an_always_throwing_function_blocks_a_module_switch_unless_the_active_module_throws_too() {
     let mut node = Node::start().await;
     let (sound, throwing) = (node.upload(&guest("ledger-ts")).await, guest("notes-ts"));
     assert_eq!(grounds(&node.tried(&sound, checking(&[])).await), []);
@@ -72,7 +72,7 @@ async fn an_always_throwing_function_blocks_a_switch_unless_the_active_version_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_module_that_traps_on_all_examples_blocks_a_switch_to_an_empty_state() {
+async fn a_module_switch_with_a_state_reset_is_blocked_if_all_example_commands_trap() {
     let mut node = Node::start().await;
     node.activate(&guest("rkv-wasi")).await;
     let module = node.upload(&guest("rkv-faulty")).await;

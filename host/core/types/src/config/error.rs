@@ -40,7 +40,9 @@ pub enum ConfigError {
         max: u128,
     },
     /// The maximum value does not fit into a body.
-    #[error("--max-value-bytes {value} is above --max-body-bytes {body}")]
+    #[error(
+        "--max-value-bytes {value} is above --max-body-bytes {body}: the largest value would not fit into a request body"
+    )]
     ValueOverBody {
         /// Bytes.
         value: usize,
@@ -65,7 +67,7 @@ pub enum ConfigError {
         addr: String,
     },
     /// A certificate without its key, or the other way round.
-    #[error("--tls-cert and --tls-key belong together: set both, or none")]
+    #[error("--tls-cert and --tls-key must be used together: set both, or neither")]
     HalfCertificate,
     /// Client certificates are required, but there is no CA to verify them.
     #[error(

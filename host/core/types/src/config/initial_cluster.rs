@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_without_a_name_is_skipped_for_an_existing_cluster_and_refused_for_a_new_one() {
+    fn an_unnamed_initial_cluster_member_is_skipped_if_the_cluster_exists_and_else_refused() {
         let entries = ["a=one:1", "=http://two:2"].map(str::to_owned);
         let parse = |exists| InitialCluster::parse("a".to_owned(), &entries, exists);
         assert_eq!(parse(true).unwrap().nodes.len(), 1);

@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_reported_if_any_prefix_matches_including_nested_prefixes() {
+    fn a_rule_is_notified_of_a_key_if_any_of_its_possibly_nested_prefixes_matches() {
         let prefixes = [("a/", false), ("a/b/", true), ("a/c", false), ("z", true)];
         let mut reports = Reports::below(
             prefixes

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn random_bytes_of_a_call_without_a_context_do_not_depend_on_the_secret() {
+    fn random_bytes_outside_a_command_or_query_do_not_depend_on_the_cluster_secret() {
         let [one, other] =
             [1, 2].map(|byte| during(Secret([byte; 32]), None).bytes((Source::Secure, 8), None));
         assert_eq!(one, other);

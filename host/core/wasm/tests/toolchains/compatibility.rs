@@ -70,7 +70,7 @@ fn every_published_version_is_supported() {
 }
 
 #[test]
-fn a_changed_record_is_refused_with_and_without_a_new_version() {
+fn adding_a_field_to_a_published_wit_record_is_incompatible_even_with_a_version_bump() {
     let published = present();
     let grown = published.replace("seed: u64,", "seed: u64,\n    node: u64,");
     assert_ne!(published, grown);

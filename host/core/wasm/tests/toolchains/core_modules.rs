@@ -57,7 +57,7 @@ fn wrapping_a_module_without_wasi_gives_the_same_bytes_as_the_standard_encoder()
 }
 
 #[test]
-fn a_module_for_wasip1_imports_wasi_0_2_with_or_without_a_recorded_world() {
+fn a_wrapped_wasip1_module_imports_wasi_0_2_with_or_without_embedded_wit_metadata() {
     for module in [module(PRINT, STORED), with_world(module(PRINT, STORED))] {
         let names = interfaces(&wrap(&module).expect("a component"));
         let has = |start| names.iter().any(|name| name.starts_with(start));

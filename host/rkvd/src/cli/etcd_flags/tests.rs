@@ -210,7 +210,7 @@ fn each_flag_is_listed_once_and_an_invalid_value_reports_the_valid_values() {
 }
 
 #[test]
-fn a_config_file_overrides_flags_and_variables_but_ignored_security_settings_are_errors() {
+fn a_config_file_overrides_flags_and_env_vars_but_overriding_security_ones_is_an_error() {
     let words = "ETCD_DATA_DIR=/d --name=b --public-member-list";
     let translation = with_file("name: a", words).unwrap();
     assert_flags(&translation, "--data-dir=a.etcd --public-member-list");

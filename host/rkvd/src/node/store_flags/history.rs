@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn compaction_honours_the_longest_retention_and_the_earlier_history_limit() {
+    fn auto_compaction_keeps_the_longest_configured_retention_and_a_minimum_of_revisions() {
         let table: [(u32, &[Retention], u64, i64); 8] = [
             (470, &[Millis(8 * HOUR)], 0, 0),
             (4_800, &[Millis(8 * HOUR)], 0, 4_320_000),
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn retention_is_cut_for_disk_space_only_on_a_shared_disk_that_is_not_full() {
+    fn history_retention_is_shortened_only_when_a_shared_disk_is_low_on_space_but_not_full() {
         let outgrows_gib = |used: u64, free: u64, foreign: u64| {
             let [total, free, foreign] = [100, free, foreign].map(|gib| gib << 30);
             outgrows(
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn lifted_history_limits_can_be_restored_to_their_earlier_values() {
+    fn history_size_limits_that_were_raised_can_be_restored_to_their_original_values() {
         let own = HistoryLimits {
             changes: 5,
             bytes: 1 << 40,

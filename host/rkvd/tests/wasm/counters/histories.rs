@@ -129,7 +129,7 @@ fn a_malformed_command_is_refused_and_changes_nothing() {
 
 #[test]
 #[ignore = "needs the tools for C and Python"]
-fn a_tick_is_accepted_and_changes_nothing() {
+fn an_empty_timer_command_is_accepted_and_changes_nothing() {
     for_each_counter(|_, instance| {
         apply(instance, &["add a 1"]);
         let before = snapshot(instance, 1 << 20);

@@ -39,7 +39,7 @@ async fn each_caller_gets_its_own_burst_and_is_then_rate_limited() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refusals_are_delayed_to_the_rate_limit_after_an_initial_burst() {
+async fn error_responses_to_a_caller_are_throttled_after_an_initial_burst() {
     let (limits, start) = (limits(), Instant::now());
     for _ in 0..100 {
         limits.pace_refusal(&visitor(1)).await;
@@ -80,7 +80,7 @@ async fn exceeding_the_fuel_budget_blocks_only_that_function_including_queued_ca
 }
 
 #[tokio::test(start_paused = true)]
-async fn several_costly_functions_share_one_budget_and_a_cheap_one_is_never_refused() {
+async fn expensive_functions_share_the_callers_fuel_budget_while_a_cheap_one_is_never_refused() {
     let (limits, caller, mut used) = (limits(), visitor(1), 0);
     for second in 0..600 {
         for (function, fuel) in [("a", 400), ("b", 400), ("c", 400), ("post", 10)] {

@@ -48,7 +48,11 @@ impl Parsed {
                 let arguments = arguments.unwrap_or_default().into();
                 found.push((name.clone(), Asked::Function { name, arguments }));
             }
-            (None, Some(_)) => return Err(Problem::bad_request("`arguments` need a `function`")),
+            (None, Some(_)) => {
+                return Err(Problem::bad_request(
+                    "the call has `arguments`, but no `function` to pass them to",
+                ));
+            }
             (None, None) => {}
         }
         let decoded = call.base64.as_deref().map(txn::bytes).transpose()?;

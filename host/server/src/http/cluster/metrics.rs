@@ -27,7 +27,7 @@ pub(crate) async fn scrape(api: Api) -> Result<Response, Problem> {
     let permit = Arc::clone(&api.scrapes).acquire_owned();
     let permit = tokio::time::timeout(SCRAPE_TIMEOUT, permit).await;
     let permit = permit.ok().and_then(Result::ok).ok_or_else(|| {
-        Problem::overloaded("other scrapes of this node are under way", MAX_SCRAPES)
+        Problem::overloaded("too many scrapes of this node are under way", MAX_SCRAPES)
     })?;
     // Collecting the metrics reads directories, which blocks.
     let written = tokio::task::spawn_blocking(move || {

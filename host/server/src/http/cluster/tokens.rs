@@ -36,7 +36,7 @@ fn named(api: &Api, auth: &Auth, parameters: &Parameters) -> Result<(String, Str
             Ok((user, name))
         }
         _ => Err(Problem::bad_request(
-            "a token has ?user= and a name of its own: ?name=",
+            "the user or the name of the token is missing: ?user=USER&name=NAME",
         )),
     }
 }
@@ -55,7 +55,7 @@ pub(crate) async fn add(
     match headers.get(header::IF_NONE_MATCH) {
         Some(tag) if tag != "*" => {
             return Err(Problem::bad_request(
-                "If-None-Match is *, which means that the token must not exist",
+                "If-None-Match must be *, which means that the token must not exist",
             ));
         }
         Some(_) if auth.tokens.values().any(is_same) => {

@@ -68,7 +68,7 @@ pub(crate) async fn enable(
     let kind = match parameters.text("enabled")?.as_deref() {
         Some("true") => Kind::Enable(false),
         Some("false") => Kind::Disable(true),
-        _ => return Err(Problem::bad_request("either enabled=true or enabled=false")),
+        _ => return Err(Problem::bad_request("set enabled=true or enabled=false")),
     };
     Ok(api.access.change(kind, command).await?)
 }
@@ -88,7 +88,7 @@ async fn password(api: &Api, body: Body) -> Result<Option<String>, Problem> {
     let body = api.bodies.read(body, "the password", MAX_PASSWORD_BYTES);
     let body = body.await?;
     let text = str::from_utf8(&body.bytes);
-    let text = text.map_err(|_| Problem::bad_request("a password is UTF-8"))?;
+    let text = text.map_err(|_| Problem::bad_request("the password is not UTF-8"))?;
     // Strip the byte order mark and the newline that editors add.
     match text
         .trim_start_matches('\u{feff}')
@@ -209,7 +209,7 @@ fn permission(parameters: &Parameters) -> Result<Permission, Problem> {
         // All keys.
         (None, Some(prefix)) if prefix.is_empty() => (vec![0], vec![0]),
         (None, Some(prefix)) => (prefix.clone(), prefix_end(&prefix)),
-        _ => return Err(Problem::bad_request("either key= or prefix=")),
+        _ => return Err(Problem::bad_request("give exactly one of key= and prefix=")),
     };
     Ok(Permission {
         kind: i32::try_from(kind).unwrap_or_default(),
@@ -243,7 +243,7 @@ pub(crate) async fn revoke(
 fn acting(role: String, parameters: &Parameters) -> Result<Acting, Problem> {
     let (Some(machine), None) = (parameters.text("machine")?, parameters.bytes("only")) else {
         return Err(Problem::bad_request(
-            "the right `act` needs a machine, and takes no `only`",
+            "the right `act` needs the parameter `machine`, and takes no parameter `only`",
         ));
     };
     let given = parameters.text("prefix")?;
@@ -258,7 +258,7 @@ fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight,
     let prefix = parameters.text("prefix")?;
     if prefix.is_some() && name != "rules" {
         return Err(Problem::bad_request(
-            "only the rights `rules` and `act` have a prefix",
+            "only the rights `rules` and `act` have a prefix: leave out the prefix for other rights",
         ));
     }
     // An empty variable in a script must not grant the right for all keys.
@@ -268,17 +268,20 @@ fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight,
         ));
     }
     if prefix.as_ref().is_some_and(|prefix| prefix.ends_with('*')) {
-        return Err(Problem::bad_request("a prefix needs no `*`: leave it out"));
+        return Err(Problem::bad_request(
+            "a prefix needs no `*`, because it is not a pattern: leave out the `*` at the end",
+        ));
     }
     let machine = match parameters.text("machine")? {
         Some(machine) if name == "modules" && machine == rkv_types::MAIN_MACHINE => {
             return Err(Problem::bad_request(
-                "the module of `main` decides about all keys and rules: grant `modules` without a machine",
+                "the right `modules` cannot be limited to `main`, whose module controls all keys and rules: \
+                 grant `modules` without a machine",
             ));
         }
         Some(_) if !["call", "outbox", "modules"].contains(&name) => {
             return Err(Problem::bad_request(
-                "only the rights `call`, `outbox`, `modules` and `act` are for one state machine",
+                "only the rights `call`, `outbox`, `modules` and `act` can be limited to one state machine",
             ));
         }
         Some(machine) => Some(machine_name(&machine)?.to_string()),
@@ -297,7 +300,7 @@ fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight,
     }
     if (machine.is_none() || name != "call") && !only.is_empty() {
         return Err(Problem::bad_request(
-            "`only` needs the right `call` and a machine",
+            "the parameter `only` is allowed only for the right `call`, together with the parameter `machine`",
         ));
     }
     let Some((_, right)) = RIGHTS.into_iter().find(|(known, _)| *known == name) else {

@@ -64,7 +64,7 @@ impl<S: Sync> FromRequestParts<S> for AccessChange {
         if let Some(tag) = parts.headers.find(&header::IF_MATCH) {
             let revision = tag.to_str().unwrap_or_default().trim_matches('"').parse();
             let revision = revision.map_err(|_| {
-                Problem::bad_request("If-Match has the revision of GET /auth, such as \"7\"")
+                Problem::bad_request("If-Match must be the revision of GET /auth, such as \"7\"")
             })?;
             command.change = Some(Box::new(rkv_auth::Change {
                 kind: None,

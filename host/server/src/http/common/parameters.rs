@@ -89,7 +89,7 @@ impl Parameters {
             return Ok(None);
         };
         match whole_seconds(ttl) {
-            0 => Err(Problem::bad_request("a ttl is longer than 0")),
+            0 => Err(Problem::bad_request("ttl must be longer than 0")),
             seconds => Ok(Some(seconds)),
         }
     }
@@ -143,7 +143,7 @@ impl Parameters {
             )),
             (_, Some(Ok(bytes))) => Ok(Values::Preview(bytes)),
             (_, Some(Err(_))) => Err(Problem::bad_request(
-                "preview is a number of bytes, from 0 on",
+                "preview must be a number of bytes, 0 or more",
             )),
         }
     }

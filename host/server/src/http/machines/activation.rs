@@ -123,7 +123,7 @@ pub(crate) fn parse(
     let memory_mb = number(parameters, "memory_mb")?;
     if memory_mb.is_some_and(|mb| mb > Limits::DEFAULT.memory_bytes >> 20) {
         return Err(Problem::bad_request(
-            "a module has at most 4096 MiB of memory",
+            "memory_mb is too large: a module has at most 4096 MiB of memory",
         ));
     }
     Ok(Request {
@@ -186,7 +186,7 @@ fn checks(parameters: &Parameters) -> Result<Option<Checks>, Problem> {
             .is_none();
     if checks.is_strict && !has_dry_run {
         return Err(Problem::bad_request(
-            "strict=true judges the dry run, which check=false, state=reset and from=snapshot skip",
+            "strict=true needs the dry run, so it cannot be combined with check=false, state=reset or from=snapshot",
         ));
     }
     Ok(is_tried.then_some(checks))

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_gap_is_sent_as_a_missed_event_with_the_id_to_resume_from() {
+    async fn a_gap_in_the_event_stream_sends_an_event_named_missed_with_the_id_to_resume_from() {
         let text = sent(missed("12.3".parse().unwrap())).await;
         assert_eq!(
             text,

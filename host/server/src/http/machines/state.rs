@@ -93,7 +93,7 @@ pub(crate) async fn edit(
     })?;
     if asked.clear && asked.hold != Some(true) {
         return Err(Problem::bad_request(
-            "`clear` deletes only a part of the pairs in one request, so it needs `\"hold\":true`",
+            "`clear` deletes only a part of the pairs in one request, so it needs `\"hold\":true` to keep the machine on hold between the requests",
         ));
     }
     let decoded = |mut pair: PairEdit| {

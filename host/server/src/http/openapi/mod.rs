@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_document_has_the_headers_and_types_of_a_put_and_a_transaction() {
+    fn the_openapi_document_has_the_expected_put_parameters_and_schema_types() {
         let document = document(&crate::http::routes::routes().1);
         let put = &document["paths"]["/keys/{key}"]["put"];
         let parameters = put["parameters"].as_array().unwrap().iter();

@@ -72,7 +72,7 @@ fn batch(verb: &str, table: &str, parameters: &Parameters, body: &[u8]) -> Resul
         Some(rows) if rows.starts_with('[') => rows.to_owned(),
         _ => {
             return Err(Problem::bad_request(
-                "the body is one row as a JSON object, or an array of rows",
+                "the body must be one row as a JSON object, or an array of rows",
             ));
         }
     };
@@ -165,7 +165,7 @@ pub(crate) async fn set_counter(
     parameters: Parameters,
 ) -> Result<(), Problem> {
     let last = required(&parameters, "last")?.parse::<u64>();
-    let last = last.map_err(|_| Problem::bad_request("last is a whole number from 0 on"))?;
+    let last = last.map_err(|_| Problem::bad_request("`last` must be an integer >= 0"))?;
     let (table, lowers) = (parameters.text("table")?, parameters.force()?);
     let import = parameters.number("import")?;
     let command =

@@ -55,7 +55,7 @@ impl Form {
         }
         if parameters.bytes("in").is_some() {
             return Err(Problem::bad_request(
-                "in says where a search looks, and search is missing",
+                "the parameter `in` needs the parameter `search`",
             ));
         }
         let Some(delimiter) = filled("delimiter")? else {

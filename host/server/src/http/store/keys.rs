@@ -228,7 +228,7 @@ fn precondition(headers: &HeaderMap) -> Result<Precondition, Problem> {
         }
         (None, Some(tag)) if tag == "*" => Ok(Precondition::Missing),
         (None, Some(_)) => Err(Problem::bad_request(
-            "a write takes If-None-Match: *, which means that the key must not exist",
+            "If-None-Match on a write must be *, which means that the key must not exist",
         )),
         (Some(_), Some(_)) => {
             let detail = "a write takes If-Match or If-None-Match, not both";

@@ -150,7 +150,7 @@ fn watches_on_the_same_range_share_one_queued_change_until_delivered_to_all() {
 }
 
 #[test]
-fn a_reader_is_woken_once_for_all_its_watches() {
+fn a_change_matching_several_watches_of_one_stream_wakes_that_stream_only_once() {
     let (live, reader) = (LiveChanges(Arc::default()), Arc::<Wakeups>::default());
     let _watches = [(1, "a"), (2, "b"), (3, "a"), (4, "")].map(|(id, prefix)| {
         let reader = Arc::clone(&reader);
@@ -176,7 +176,7 @@ fn a_reader_is_woken_once_for_all_its_watches() {
 }
 
 #[test]
-fn a_watch_that_is_behind_the_live_feed_cannot_join() {
+fn a_watch_cannot_subscribe_to_live_changes_from_an_already_broadcast_revision() {
     let live = LiveChanges(Arc::default());
     let first = join(&live, "", 5, 5).unwrap();
     change(&live, 5, &["a"]);

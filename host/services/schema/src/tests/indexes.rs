@@ -50,7 +50,7 @@ fn ids(nulls: bool, prefix: &str, filters: &[&str]) -> Result<Vec<u64>, String> 
 }
 
 #[test]
-fn an_index_on_a_list_lists_and_counts_each_row_once() {
+fn an_index_on_a_list_field_returns_each_matching_row_only_once() {
     assert_eq!(ids(false, "", &[]).unwrap(), [2, 1]);
     assert_eq!(ids(false, "8", &[]).unwrap(), [1, 2]);
     assert_eq!(ids(false, "", &["tags=8"]).unwrap(), [1, 2]);

@@ -177,7 +177,7 @@ fn no_schema_makes_the_host_panic_or_loop() {
 }
 
 #[test]
-fn only_job_and_timer_problems_give_warnings_and_these_contain_no_user_data() {
+fn service_status_warns_about_failed_jobs_and_timers_without_revealing_user_data() {
     let of = |states: &[&str], stopped: &[bool]| {
         let job = |state| json!({ "table": "secret", "state": state });
         let row = |stopped| json!({ "table": "secret", "key": ["secret"], "stopped": stopped });

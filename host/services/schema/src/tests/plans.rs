@@ -155,7 +155,7 @@ fn a_plan_lists_every_change_to_stored_data_with_its_row_count() {
 }
 
 #[test]
-fn a_module_question_requires_confirmation_and_its_build_job_is_shown_as_a_check() {
+fn a_data_loss_notice_in_the_new_schema_makes_the_upgrade_plan_require_confirmation() {
     let before = version(&["id", "note", "until"], false);
     let mut after = before.clone();
     after.0["questions"] = json!(["`note` would be lost"]);

@@ -148,7 +148,7 @@ fn an_export_contains_every_row_with_exact_numbers_and_default_values() {
 }
 
 #[test]
-fn a_single_table_export_includes_the_service_counter_and_no_other_table() {
+fn exporting_one_table_includes_the_services_id_counter_but_no_other_table() {
     let mut out = Vec::new();
     stock().export(Some("stock"), &mut out).unwrap();
     let text = String::from_utf8(out).unwrap();

@@ -68,7 +68,7 @@ fn a_rollback_plan_lists_the_schedules_that_would_run_again() {
 }
 
 #[test]
-fn a_replay_comparison_excludes_only_changed_or_removed_schedules() {
+fn comparing_two_module_versions_ignores_a_schedule_only_if_it_was_changed_or_removed() {
     for (cron, keys) in [(Some("a"), 0), (Some("b"), 2), (None, 2)] {
         let [old, new] = [Some("a"), cron].map(|cron| version(cron, None, FUTURE).pairs);
         let versions = Versions::new(old.clone(), new).unwrap();

@@ -72,7 +72,7 @@ fn a_rollback_plan_counts_the_affected_rows_timers_and_outbox_messages() {
 }
 
 #[test]
-fn outbox_messages_of_unrelated_states_are_compared_by_id() {
+fn a_rollback_plan_treats_outbox_messages_with_the_same_key_but_different_ids_as_distinct() {
     let present = shop(true, 9, &[(3, "[1]", r#"{"id":"a"}"#)]);
     let kept = shop(true, 1, &[(3, "[1]", r#"{"id":"b"}"#)]);
     let plan = Setback::between(&present, &kept, NOW, false).unwrap();
@@ -84,7 +84,7 @@ fn outbox_messages_of_unrelated_states_are_compared_by_id() {
 }
 
 #[test]
-fn a_timer_that_would_run_again_gives_a_warning_unless_both_modules_have_stable_ids() {
+fn a_rollback_plan_warns_if_a_timer_would_run_again_and_generate_different_ids() {
     for (stable_ids, entry, warns) in [
         ([true, true], "[50,1]", false),
         ([false, true], "[50,1]", true),

@@ -115,7 +115,7 @@ fn a_row_difference_reports_the_table_key_field_and_both_values() {
 }
 
 #[test]
-fn due_timers_and_sample_queries_are_derived_from_the_state_and_commands() {
+fn version_comparison_finds_due_timers_and_builds_test_queries_from_rows_and_commands() {
     let at = |steady_ms| Time {
         wall_ms: 0,
         steady_ms,
@@ -143,7 +143,7 @@ fn due_timers_and_sample_queries_are_derived_from_the_state_and_commands() {
 }
 
 #[test]
-fn row_comparison_skips_only_the_fields_that_a_table_conversion_changes() {
+fn comparing_rows_of_two_module_versions_skips_only_fields_changed_by_the_migration() {
     let (mut next, row) = (first(), |json| [(1, r#"[4,"nut"]"#, json)]);
     next["tables"]["stock"]["version"] = json!(2);
     let old = service(&first(), CATALOG, &row(r#"{"count":3,"note":"a"}"#));

@@ -156,7 +156,7 @@ fn ambiguity_warnings_depend_on_the_header_delimiter_and_other_cells() {
 }
 
 #[test]
-fn a_number_that_may_not_be_whole_is_refused() {
+fn an_integer_column_refuses_fractional_ambiguous_and_malformed_numbers() {
     for cell in ["1.5", "1.000", "1e-1", "1e999999999", "e1", "."] {
         let error = import(&format!("id\n{cell}\n")).unwrap_err().to_string();
         assert!(error.contains("expected a whole number"), "{error}");

@@ -80,7 +80,7 @@ fn an_error_names_the_line_and_the_cause() {
         ),
         (b"1,\nseat_id,note\n2,b\n", "line 1 looks like a row"),
         (b"Extra\nseat_id,note\n", "no column `extra` for --ignore"),
-        (b"seat_id,nite\n", "line 1: the column `nite` is none of"),
+        (b"seat_id,nite\n", "line 1: the column `nite` is not one of"),
         (
             b"seat_id,note,Note\n",
             "line 1: the column `Note` occurs twice",

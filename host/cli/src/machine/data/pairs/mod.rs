@@ -70,11 +70,13 @@ fn read(
         };
         match pair.into_pair() {
             Ok((key, Some(value))) => take(key, value).with_context(|| format!("line {number}"))?,
-            Ok((_, None)) => bail!("line {number}: an export has no `delete`: remove the line"),
+            Ok((_, None)) => {
+                bail!("line {number}: `delete` is not allowed in an export: remove the line")
+            }
             Err(reason) => bail!("line {number}: {reason}"),
         }
     }
-    bail!("its end is missing, so export it again")
+    bail!("the export is incomplete (its end is missing): export the data again")
 }
 
 pub(super) fn warn_if_unfinished(header: &PairsHeader) {

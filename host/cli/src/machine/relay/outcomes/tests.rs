@@ -99,7 +99,7 @@ fn timeout_then_trap(commands: &[String]) -> (StatusCode, &'static str) {
 }
 
 #[tokio::test]
-async fn replies_that_time_out_fail_their_messages_without_blocking_other_acks() {
+async fn a_message_whose_ack_times_out_is_marked_failed_without_blocking_other_acks() {
     let refusal = |all: &[String]| {
         let receipts = all.last()?.strip_prefix("mail_ack ")?;
         receipts
@@ -155,7 +155,7 @@ fn after_a_minute(outcomes: &mut Outcomes) -> String {
 }
 
 #[tokio::test]
-async fn a_reply_that_blocks_the_service_does_not_make_other_pending_acks_expire() {
+async fn an_ack_that_hangs_the_service_does_not_make_other_postponed_acks_expire() {
     // The client sends a command twice. `x` blocks its own command and the next one.
     let refusal = |all: &[String]| {
         let is_blocked = all.iter().rev().take(3).any(|call| call.contains('x'));
@@ -190,7 +190,7 @@ async fn postponed_acks_are_dropped_after_a_permanent_error() {
 }
 
 #[tokio::test]
-async fn outcomes_refused_for_lack_of_space_expire_but_not_during_an_outage() {
+async fn an_ack_postponed_for_lack_of_space_expires_only_while_the_service_is_responsive() {
     let refusal = |all: &[String]| match all.len() {
         3..=6 => Some(timeout_then_trap(all)),
         _ => Some((StatusCode::INSUFFICIENT_STORAGE, "full")),
@@ -214,7 +214,7 @@ async fn outcomes_refused_for_lack_of_space_expire_but_not_during_an_outage() {
 }
 
 #[tokio::test]
-async fn a_reply_that_is_too_large_fails_and_does_not_hold_back_the_others() {
+async fn a_message_whose_ack_is_too_large_is_marked_failed_without_blocking_other_acks() {
     let refusal = |all: &[String]| {
         let receipts = all.last()?.strip_prefix("mail_ack ")?;
         receipts

@@ -72,7 +72,7 @@ fn stored_replies_round_trip_through_encoding() {
 }
 
 #[test]
-fn a_no_module_reply_is_not_stored_for_deduplication() {
+fn the_reply_that_no_module_is_active_is_not_stored_for_deduplication() {
     let mut replies = KnownReplies::default();
     replies.add("k", b"", (1, 0), &Reply::NoModule, Rules::of(5));
     assert_eq!(replies, KnownReplies::default());
@@ -110,7 +110,7 @@ fn an_idempotency_key_still_deduplicates_after_its_response_is_evicted() {
 
 #[test]
 #[ignore = "needs much time"]
-fn a_full_idempotency_table_evicts_keys_only_after_their_guaranteed_minute() {
+fn a_full_idempotency_table_keeps_each_key_for_at_least_a_minute() {
     let mut replies = KnownReplies::default();
     let (mut index, empty) = (0, response(""));
     // 25,000 a second.

@@ -253,7 +253,7 @@ fn simulate(seed: u64, bug: Option<Bug>) -> Result<usize, String> {
 }
 
 #[test]
-fn host_changes_never_lose_a_voter_or_allow_writes_with_too_few_voters() {
+fn wiping_or_replacing_hosts_never_loses_a_voter_or_allows_writes_with_too_few_voters() {
     let run = |seed| simulate(seed, None).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     let replaced: usize = (0..SEEDS).map(run).sum();
     assert!(replaced as u64 > SEEDS, "only {replaced} replacements");

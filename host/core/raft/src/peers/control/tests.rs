@@ -132,7 +132,7 @@ async fn other_requests_do_not_take_the_connection_of_heartbeats() {
 }
 
 #[tokio::test]
-async fn a_report_request_records_a_round_trip_sample() {
+async fn a_status_request_to_a_peer_measures_the_round_trip_time() {
     let (lane, mut peer) = connected().await;
     assert_eq!(lane.round_trips.distance(), Duration::ZERO);
     let report = ControlRequest::Report {

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn ca_keys_need_tls_except_the_initial_keys_from_a_node_without_join_credentials() {
+    async fn ca_private_keys_require_tls_except_the_first_ones_sent_without_join_credentials() {
         // Whether data without keys, with the first keys and with rotated keys is sent.
         for (has_proof, has_tls, expected) in [
             (true, true, [true, true, true]),

@@ -58,7 +58,7 @@ fn entries_rewritten_after_a_truncation_stay_in_memory_until_their_own_write_is_
 }
 
 #[test]
-fn truncation_and_purge_change_the_epoch_but_an_append_does_not() {
+fn truncation_and_purge_invalidate_reads_in_progress_but_an_append_does_not() {
     let (mut tail, ticket) = tail(0, 0..9);
     tail.mark_durable(ticket);
     let before = tail.slice(0, 9).epoch;
@@ -102,7 +102,7 @@ fn a_cached_entry_position_survives_appends_and_is_invalidated_by_a_truncation()
 }
 
 #[test]
-fn the_byte_count_after_an_index_is_never_underestimated() {
+fn the_size_of_the_log_after_an_index_is_never_underestimated() {
     let (mut tail, _) = tail(9, 0..5);
     assert_eq!(tail.bytes_after(Some(2)), BytesAfter::Known(2 * WEIGHT));
     tail.truncate(Some(id(1, 3))).unwrap();

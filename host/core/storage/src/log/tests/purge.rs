@@ -1,7 +1,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_purge_keeps_the_entries_after_the_purge_floor() {
+async fn a_purge_does_not_delete_entries_after_the_configured_retention_point() {
     let backend = disk();
     let mut log = open(&backend);
     log.set_purge_floor(PurgeFloor::Nothing).unwrap();
@@ -29,7 +29,7 @@ async fn a_purge_keeps_the_entries_after_the_purge_floor() {
 
 /// The leader's snapshot is ahead of the log. Keeping old entries would leave a gap in the log.
 #[tokio::test]
-async fn a_purge_beyond_the_end_empties_the_log_despite_the_floor() {
+async fn a_purge_beyond_the_last_entry_empties_the_log_regardless_of_the_retention_point() {
     let backend = disk();
     let mut log = open(&backend);
     log.set_purge_floor(PurgeFloor::Nothing).unwrap();

@@ -98,7 +98,7 @@ fn receive(fixture: &Fixture, snapshot: &SnapshotFile) -> SnapshotFile {
 }
 
 #[test]
-fn a_repair_can_install_an_older_snapshot() {
+fn repairing_from_a_peer_replaces_local_snapshots_even_with_an_older_snapshot() {
     for index in [3, 7, 8, 20] {
         let (mut fixture, donor) = (Fixture::new(), Fixture::new());
         write(&fixture.store, 7, &[b"bad"]);
@@ -120,7 +120,7 @@ fn a_repair_can_install_an_older_snapshot() {
 /// openraft purges the log up to the leader's snapshot, so the node could not start from an older
 /// one.
 #[test]
-fn a_snapshot_of_the_leader_that_is_not_applied_yet_survives_a_repair() {
+fn repairing_from_a_peer_keeps_an_unapplied_snapshot_received_from_the_leader() {
     let (mut fixture, peer) = (Fixture::new(), Fixture::new());
     write(&fixture.store, 7, &[b"bad"]);
     let leaders = receive(&fixture, &write(&peer.store, 30, &[b"good"]));
@@ -137,7 +137,7 @@ fn a_snapshot_of_the_leader_that_is_not_applied_yet_survives_a_repair() {
 }
 
 #[test]
-fn a_snapshot_that_was_started_before_a_repair_fails() {
+fn a_snapshot_being_written_fails_if_a_repair_replaces_the_snapshots_meanwhile() {
     let (fixture, peer) = (Fixture::new(), Fixture::new());
     let applied = Some(LogId::new_term_index(1, 9));
     let mut begun = fixture.store.begin(meta(9), Vec::new()).unwrap();
