@@ -99,7 +99,8 @@ async fn an_invalid_rule_is_refused_with_its_cause_and_changes_nothing() {
     let ledger = component(&cluster, "rkv-example-ledger");
     script(
         &cluster,
-        "rkv put a/1 loop; rkv rule add a quota --prefix a/ --set keys=5",
+        "rkv put a/1 loop; rkv rule add a quota --prefix a/ --set keys=5
+         for number in {10..21}; do rkv put c/$number count; done; rkv put c/99 throw",
     )
     .await;
     let before = said(&cluster, "rule ls", 0).await;
@@ -108,6 +109,8 @@ async fn an_invalid_rule_is_refused_with_its_cause_and_changes_nothing() {
         ("set a kyes=5", "no setting `kyes`"),
         ("set a --unset keys", "needs the setting"),
         ("set a --module wild.ts", "at the key a/1"),
+        // More refusals than the trial lists come before the exception.
+        ("add c wild.ts --prefix c/", "at the key c/99"),
         (
             "add a quota --prefix b/ --set keys=1",
             "exists for the prefix `a/`",

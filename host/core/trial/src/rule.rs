@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use rkv_api::rules::{Violation, Violations};
 use rkv_api::text::Key;
+use rkv_kv_api::RULE_FAILED;
 use rkv_machine::{MachineError, MachineHandle};
 use rkv_state::{KeyRule, Opening, Saved, Stored};
 use rkv_types::LogIndex;
@@ -21,6 +22,8 @@ pub struct Survey {
     pub deadline: Instant,
     /// The most violations that are listed.
     pub max_listed: usize,
+    /// Whether an exception of the rule ends the survey as a failure. Otherwise it counts as a violation.
+    pub ends_at_exception: bool,
 }
 
 fn load(machine: &MachineHandle, rule: &Rule) -> Result<KeyRule, MachineError> {
@@ -77,6 +80,16 @@ impl Survey {
             loop {
                 let scanned = store.scan_for_rule(copy.now())?;
                 found.checked += scanned.keys;
+                let mut violations = scanned.violations.iter();
+                if self.ends_at_exception
+                    && let Some(thrown) =
+                        violations.find(|violation| violation.failure.code == RULE_FAILED)
+                {
+                    let key = String::from_utf8_lossy(&thrown.key);
+                    let message = &thrown.failure.message;
+                    found.failure = Some(format!("at the key {key:.200}: {message}"));
+                    return Ok(found);
+                }
                 found.count += scanned.violations.len() as u64;
                 let listed = scanned
                     .violations

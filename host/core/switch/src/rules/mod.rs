@@ -6,7 +6,6 @@ mod plan;
 use std::time::{Duration, Instant};
 
 use rkv_api::rules::{Rule as RuleInfo, RuleOutcome, Violations};
-use rkv_kv_api::RULE_FAILED;
 use rkv_machine::RuleProgress;
 use rkv_trial::{Survey, start_rule};
 use rkv_types::settings::Edits;
@@ -79,7 +78,7 @@ pub struct RuleRequest {
     pub is_tried: bool,
     /// The message of the new version.
     pub message: Option<String>,
-    /// The user who has sent the request.
+    /// The user who sent the request.
     pub user: Option<String>,
     /// The rights of that user.
     pub grants: Grants,
@@ -222,6 +221,7 @@ impl Switches {
             max_keys: u64::MAX,
             deadline: Instant::now() + SURVEY_TIME,
             max_listed: limit,
+            ends_at_exception: false,
         };
         Ok(survey.run(handle, rule).await?)
     }
@@ -322,16 +322,10 @@ impl Target<'_> {
             max_keys: TRIAL_KEYS,
             deadline: Instant::now() + TRIAL_TIME,
             max_listed: TRIAL_LISTED,
+            ends_at_exception: true,
         };
         let found = survey.run(self.handle, new.clone()).await?;
-        let mut listed = found.keys.iter();
-        let thrown = listed.find(|violation| violation.code == RULE_FAILED);
-        let thrown = thrown.map(|violation| {
-            let key = Vec::from(violation.key.clone());
-            let key = String::from_utf8_lossy(&key);
-            format!("at the key {key:.200}: {}", violation.message)
-        });
-        match found.failure.clone().or(thrown) {
+        match found.failure {
             Some(failure) => Err(RuleError::Traps(failure).into()),
             None => Ok(Some(found)),
         }
