@@ -78,7 +78,8 @@ async fn replaying_a_failed_write_rule_or_timer_shows_the_data_that_it_read() {
                fails rkv machine replay $1 --index $index
            }
            rkv rule add wild wild.ts --prefix w/; rkv put w/old 7; fails rkv put w/a throw; rkv put w/b 1; rkv put w/old 8
-           replay main; fails rkv machine failures wild; fails rkv machine export main
+           replay main; fails rkv machine export main
+           for command in status logs failures 'replay --index 1'; do fails rkv machine $command wild; done
            rkv machine add alarm alarm.ts --unchecked; rkv machine call alarm set '{"name":"early"}'
            replay alarm"#,
     )
@@ -89,12 +90,12 @@ async fn replaying_a_failed_write_rule_or_timer_shows_the_data_that_it_read() {
         "read    w/old = 7",
         "read    x/ ..",
         "write   (private) count (undone)",
-        "`wild` is a rule",
         "`rkv export`",
         r#"read    alarms ["early"] = {"name":"early""#,
         "Error: cannot ring early"
     );
     assert!(!told.contains("w/b = "), "{told}");
+    assert_eq!(told.matches("`wild` is a rule").count(), 4, "{told}");
 }
 
 #[tokio::test]

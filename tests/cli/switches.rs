@@ -135,7 +135,7 @@ async fn a_store_upgrade_that_would_drop_custom_rules_requires_force() {
     .await;
     assert_contains!(
         warned(&cluster, &upgrade, 1).await,
-        "lacks its rules",
+        "would replace its custom logic",
         "--force"
     );
     assert_contains!(said(&cluster, "machine ls", 0).await, &active[..64]);

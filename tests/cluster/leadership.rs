@@ -1,6 +1,7 @@
 //! Leadership transfer, and removals that affect the leader or the quorum.
 
 use reqwest::Method;
+use rkv_tests::command_line::warned;
 use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Cluster, Workload, assert_contains};
 use serde::Deserialize;
@@ -157,6 +158,9 @@ async fn a_removal_that_would_lose_the_quorum_is_refused() {
         let maybe = format!("{target}&force=maybe");
         cluster.client(leader).delete(&maybe).await.problem(400);
     }
+    let told = warned(&cluster, &["node", "rm", &alive.to_string(), "--yes"], 1).await;
+    assert_contains!(told, "Start or remove those voters first");
+    assert!(!told.contains("force"), "{told}");
     let mut voters = cluster.client(leader).stats().await.voters;
     voters.sort_unstable();
     assert_eq!(voters, cluster.ids());

@@ -142,11 +142,17 @@ pub(crate) async fn node(client: &Client, output: Output, node: Node) -> anyhow:
                 member.http_addr
             );
             ask_on_terminal(&question, yes)?;
-            client.remove_node(id, &member.addr).await?;
+            remove(client, id, &member.addr).await?;
         }
         Node::Keep { names, yes } => keep(client, output, &names, yes).await?,
     }
     Ok(Outcome::Done)
+}
+
+async fn remove(client: &Client, id: u64, raft_addr: &str) -> Result<(), Error> {
+    // The node would advise `force=true`, for which `rkv` has no flag. The reason names a safe way out.
+    let client = client.with_advice(|remedy| Some(remedy.reason.clone()));
+    client.remove_node(id, raft_addr).await
 }
 
 async fn keep(client: &Client, output: Output, names: &[String], yes: bool) -> anyhow::Result<()> {
@@ -178,7 +184,7 @@ async fn keep(client: &Client, output: Output, names: &[String], yes: bool) -> a
     let answers = |id: u64| stats.answering().any(|(other, _)| other == id);
     others.sort_by_key(|other| (answers(other.node.id), other.node.leader));
     for Member { node, name } in &others {
-        client.remove_node(node.id, &node.addr).await?;
+        remove(client, node.id, &node.addr).await?;
         output.print(&json!({ "removed": name }), |_| format!("removed {name}"))?;
     }
     Ok(())

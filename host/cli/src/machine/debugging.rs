@@ -1,6 +1,5 @@
 //! `rkv machine failures` and `rkv machine replay`.
 
-use anyhow::bail;
 use rkv_archive::time_text;
 use rkv_client::Client;
 use rkv_client::debugging::{
@@ -31,13 +30,6 @@ pub(super) async fn failures(
     name: &str,
     args: &args::Failures,
 ) -> anyhow::Result<()> {
-    let overview = client.overview().await;
-    let is_no_machine = overview.is_err_and(|error| error.code() == Some("no_such_machine"));
-    if is_no_machine && client.rule(name).await.is_ok() {
-        bail!(
-            "`{name}` is a rule, not a state machine: `rkv machine failures main` lists the failures of all rules"
-        );
-    }
     let nodes = match args.node {
         Some(node) => vec![client.failures(Some(node)).await?],
         None => {

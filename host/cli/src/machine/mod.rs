@@ -19,7 +19,8 @@ pub(crate) mod switch;
 mod tables;
 mod verify;
 
-use rkv_client::Client;
+use anyhow::bail;
+use rkv_client::{Client, Error};
 
 use crate::Outcome;
 use crate::args::{Machine, Named};
@@ -34,6 +35,27 @@ pub(crate) async fn run(
     output: Output,
     command: Machine,
 ) -> anyhow::Result<Outcome> {
+    let inspected = match &command {
+        Machine::Status(machine) => Some(machine.name.clone()),
+        Machine::Logs(Named { name, .. })
+        | Machine::Failures(Named { name, .. })
+        | Machine::Replay(Named { name, .. }) => Some(name.clone()),
+        _ => None,
+    };
+    let result = dispatch(client, output, command).await;
+    if let (Err(error), Some(name)) = (&result, inspected)
+        && error.downcast_ref().and_then(Error::code) == Some("no_such_machine")
+        && client.rule(&name).await.is_ok()
+    {
+        bail!(
+            "`{name}` is a rule, not a state machine. `rkv rule show {name}` describes the rule. Rules run in the machine `main`: \
+             use that name for `rkv machine failures`, `logs` and `replay`"
+        );
+    }
+    result
+}
+
+async fn dispatch(client: &Client, output: Output, command: Machine) -> anyhow::Result<Outcome> {
     let client_of = |name: &str| Advice::new(name).attach(&client.machine(name));
     match command {
         Machine::Ls => inspect::list(client, output).await?,

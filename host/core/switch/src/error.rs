@@ -221,8 +221,8 @@ pub enum Conflict {
     )]
     Overtaken(MachineName),
     #[error(
-        "nothing was changed, because the active module {name} {version} is not the bundled store of any release, and the bundled \
-         store lacks its rules: build your module again with the new SDK, and ship it"
+        "nothing was changed, because the active module {name} {version} is a store of your own, and the bundled store would \
+         replace its custom logic: build your module again with the new SDK, and ship it"
     )]
     OwnStore { name: String, version: String },
     #[error(
