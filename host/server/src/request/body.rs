@@ -217,7 +217,8 @@ mod tests {
         let reader = reader(0);
         let fits = reader.read(Body::from("12345"), "it", 5).await.unwrap();
         assert_eq!(fits.bytes, "12345");
-        assert!(reader.read(Body::from("123456"), "it", 5).await.is_err());
+        let refused = reader.read(Body::from("123456"), "it", 5).await;
+        assert_eq!(refused.err().unwrap().status(), 413);
     }
 
     #[tokio::test]
@@ -228,7 +229,8 @@ mod tests {
         let first = reader.read(large(), "it", LIMIT).await.unwrap();
         let second = reader.read(large(), "it", LIMIT).await.unwrap();
         assert_eq!(reader.memory.available_permits(), 22 << 10);
-        assert!(reader.read(large(), "it", LIMIT).await.is_err());
+        let refused = reader.read(large(), "it", LIMIT).await.err().unwrap();
+        assert!(refused.detail().contains("all requests in flight"));
         let small = Body::from(vec![7; UNCOUNTED_BYTES]);
         assert!(reader.read(small, "it", LIMIT).await.is_ok());
         drop((first, second));

@@ -47,10 +47,10 @@ fn range(
     key_base64: Option<String>,
     prefix: Option<impl Into<Vec<u8>>>,
 ) -> Result<(Vec<u8>, Vec<u8>), Problem> {
-    match (key, key_base64, prefix.map(Into::into)) {
-        (Some(key), None, None) => Ok((key.into_bytes(), Vec::new())),
-        (None, Some(key), None) => Ok((bytes(&key)?, Vec::new())),
-        (None, None, Some(prefix)) => {
+    let key = decode_input("key", key, key_base64).map_err(invalid)?;
+    match (key, prefix.map(Into::into)) {
+        (Some(key), None) => Ok((key, Vec::new())),
+        (None, Some(prefix)) => {
             let end = prefix_end(&prefix);
             let first = if prefix.is_empty() { vec![0] } else { prefix };
             Ok((first, end))
